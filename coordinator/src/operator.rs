@@ -19,6 +19,7 @@ pub mod check;
 pub mod control;
 pub mod diagnostics;
 pub mod drills;
+pub mod host_check;
 pub mod membership;
 pub mod plans;
 pub mod reads;

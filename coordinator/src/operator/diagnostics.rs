@@ -4,13 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::join_all;
+use futures::future::{join, join_all};
 use mesh_core::auth::{AccessRole, Identity, is_allowed};
 use mesh_core::diagnostics::shares::MeasureParams;
 use mesh_core::diagnostics::{DiagnoseParams, DiagnosticRequest, DiagnosticResponse, DiagnosticScope};
 use mesh_core::manifest::Manifest;
-use mesh_core::model::ids::RegionId;
-use mesh_core::planner::validation;
+use mesh_core::model::ids::{Generation, RegionId};
+use mesh_core::plan::Plan;
+use mesh_core::planner::{plan_host_checks, validation};
 use mesh_core::state::Service;
 use mesh_proto::v1;
 use prost::Message;
@@ -21,7 +22,7 @@ use v1::diagnose_request::Scope;
 use v1::diagnostics_report::Result as ReportResult;
 
 use super::agent_query::{QueryError, RECONNECT_TIMEOUT, query_agent, wait_for_reconnects};
-use super::reads;
+use super::{host_check, reads};
 use crate::node::Node;
 use crate::sessions::Session;
 
@@ -56,6 +57,7 @@ struct QueryPlan {
     queries: Vec<AgentQuery>,
     /// Regions that have no agent to ask.
     unreachable: Vec<RegionId>,
+    host_checks: Vec<Plan>,
 }
 
 pub async fn diagnose(
@@ -66,7 +68,7 @@ pub async fn diagnose(
     let scope = request.scope.ok_or_else(|| Status::invalid_argument("DiagnoseRequest.about: is missing"))?;
     let deadline = Instant::now() + RESPONSE_TIMEOUT;
     wait_for_reconnects(node, RECONNECT_TIMEOUT).await;
-    let QueryPlan { mut queries, unreachable } = match scope {
+    let QueryPlan { mut queries, unreachable, host_checks } = match scope {
         Scope::Discover(regions) => discovery_queries(node, regions)?,
         Scope::Service(name) => {
             let id = reads::service_id(&name)?;
@@ -100,7 +102,9 @@ pub async fn diagnose(
         }
     };
     queries.truncate(AGENTS_MAX);
-    let mut agents = join_all(queries.into_iter().map(|query| run_query(node, query, caller.role, deadline))).await;
+    let responses = join_all(queries.into_iter().map(|query| run_query(node, query, caller.role, deadline)));
+    let (mut agents, hosts) = join(responses, host_check::diagnose(node, &host_checks)).await;
+    agents.extend(hosts);
     agents.extend(unreachable.into_iter().map(|region| v1::AgentDiagnostics {
         result: Some(AgentResult::Failed(format!("no agent of {region} is connected to the leader"))),
         region: region.to_string(),
@@ -150,7 +154,7 @@ fn discovery_queries(node: &Node, scope: v1::DiscoveryScope) -> Result<QueryPlan
             request: DiagnosticRequest::Discover { include_dns: index == 0, service: scope.service.clone() },
         })
     });
-    Ok(QueryPlan { queries: queries.collect(), unreachable })
+    Ok(QueryPlan { queries: queries.collect(), unreachable, host_checks: Vec::new() })
 }
 
 /// Every agent of the service's regions examines itself, and one agent per region examines the region. An agent in a
@@ -182,7 +186,10 @@ fn diagnostic_queries(node: &Node, subject: &Subject) -> QueryPlan {
         .map(|(region, session, first)| AgentQuery { session: Arc::clone(session), request: request(region, first) })
         .collect();
     let unreachable = manifest.regions.keys().filter(|region| !connected.contains_key(region)).cloned().collect();
-    QueryPlan { queries, unreachable }
+    let stored = node.replica.with_cluster(|cluster| cluster.services.get(&manifest.service).map(|it| it.generation));
+    let generation = stored.unwrap_or(Generation(0)).next();
+    let host_checks = if *probe { plan_host_checks(manifest, active, generation) } else { Vec::new() };
+    QueryPlan { queries, unreachable, host_checks }
 }
 
 /// One agent is enough, because each can read CloudWatch in every region.
@@ -191,11 +198,16 @@ fn traffic_query(node: &Node, measure: MeasureParams) -> QueryPlan {
     let own = connected.iter().find(|(region, _)| measure.manifest.regions.contains_key(region));
     let session = own.or_else(|| connected.iter().next()).and_then(|(_, sessions)| sessions.first().cloned());
     let Some(session) = session else {
-        return QueryPlan { queries: Vec::new(), unreachable: measure.manifest.regions.into_keys().collect() };
+        return QueryPlan {
+            queries: Vec::new(),
+            unreachable: measure.manifest.regions.into_keys().collect(),
+            host_checks: Vec::new(),
+        };
     };
     QueryPlan {
         queries: vec![AgentQuery { session, request: DiagnosticRequest::Measure(Box::new(measure)) }],
         unreachable: Vec::new(),
+        host_checks: Vec::new(),
     }
 }
 

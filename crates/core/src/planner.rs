@@ -21,6 +21,7 @@ mod copies;
 mod custom;
 pub(crate) mod fence;
 mod hooks;
+mod hosts;
 mod kinds;
 mod migration;
 mod pools;
@@ -33,6 +34,7 @@ mod workflows;
 mod writers;
 
 pub use custom::{custom_steps, find_misplaced_step, format_duration, plan_procedure};
+pub use hosts::plan_host_checks;
 pub use migration::{migration_error, plan_migration};
 pub use reprotect::{plan_rejoin, plan_reprotect};
 pub use shift::plan_shift;

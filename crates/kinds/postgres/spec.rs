@@ -97,10 +97,14 @@ impl PostgresInstance {
         format!("{}:{}", self.host, self.port)
     }
 
+    /// Whether an agent or Patroni can restart it as a standby.
+    pub const fn can_rejoin(&self) -> bool {
+        self.data_directory.is_some() || self.patroni.is_some()
+    }
+
     /// Whether its fence is [`FenceMethod::Demote`].
     pub fn demotes(&self) -> bool {
-        let is_possible = self.data_directory.is_some() || self.patroni.is_some();
-        self.fence.map_or(is_possible, |fence| fence == FenceMethod::Demote)
+        self.fence.map_or(self.can_rejoin(), |fence| fence == FenceMethod::Demote)
     }
 
     /// Each server of the region on its own: the members of a Patroni cluster, or this server.
@@ -217,7 +221,7 @@ fn check_instance(instance: &PostgresInstance, path: &str, problems: &mut Proble
         "like /var/lib/postgresql/15/main, without `..`",
     );
     problems.require(
-        !instance.demotes() || instance.data_directory.is_some() || instance.patroni.is_some(),
+        !instance.demotes() || instance.can_rejoin(),
         &format!("{path}.fence"),
         "`demote` restarts the server, which needs its data directory",
         "add `data-directory`, and run an agent on the server's host",

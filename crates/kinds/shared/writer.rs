@@ -38,6 +38,11 @@ pub trait Writer {
         None
     }
 
+    /// Checks that the source can be rebuilt on its host, even if its fence does not need that host.
+    fn check_host(&self) -> Option<StepDraft> {
+        None
+    }
+
     /// Work in the source's region that shortens the fence of a switchover.
     fn prepare_source(&self) -> Option<StepDraft> {
         None

@@ -31,5 +31,12 @@ pub(super) async fn check_server(
             "check that the server runs, and that the agent reaches it and may log in (docs/reference/postgresql.md)"
                 .to_owned();
     }
+    if !instance.can_rejoin() {
+        diagnostics.push(Diagnostic::warning(
+            subject,
+            "has no data-directory: the mesh cannot reprotect it, and its fence stops no superuser or subscription",
+            "add `data-directory`, and run an agent on its host (docs/start/postgresql.md)",
+        ));
+    }
     diagnostics
 }

@@ -227,9 +227,8 @@ impl StepSpec for PostgresStep {
     fn properties(&self) -> StepProperties {
         let has_patroni = self.instance().is_some_and(|instance| instance.patroni.is_some());
         let needs_host = match self {
-            Self::Fence { instance, .. } | Self::Unfence { instance } | Self::CheckHost { instance } => {
-                instance.demotes() && !has_patroni
-            }
+            Self::CheckHost { .. } => !has_patroni,
+            Self::Fence { instance, .. } | Self::Unfence { instance } => instance.demotes() && !has_patroni,
             Self::Pool { action, .. } => matches!(action, PoolAction::Check { .. } | PoolAction::Repoint { .. }),
             Self::Rejoin { .. } => true,
             Self::CheckReplica { .. }

@@ -45,8 +45,12 @@ impl Writer for PostgresWriter<'_> {
     }
 
     fn check_source(&self) -> Option<StepDraft> {
+        self.check_host().filter(|_| self.old.demotes())
+    }
+
+    fn check_host(&self) -> Option<StepDraft> {
         let title = format!("check that {} can be restarted as a standby", self.old.address());
-        self.old.demotes().then(|| draft(title, PostgresStep::CheckHost { instance: self.old.clone() }))
+        self.old.can_rejoin().then(|| draft(title, PostgresStep::CheckHost { instance: self.old.clone() }))
     }
 
     fn prepare_source(&self) -> Option<StepDraft> {
