@@ -9,7 +9,7 @@ use serde_json::json;
 
 use super::Context;
 use super::follow::{FollowResult, exit_code, follow_move, reattach_hint};
-use super::plan::{planned_json, render_plans, require_plans};
+use super::plan::{note_check_warnings, planned_json, render_plans, require_plans};
 use crate::args::{self, FailoverArgs};
 use crate::exit::Exit;
 use crate::failure::{CommandResult, Failure};
@@ -95,6 +95,7 @@ pub(super) async fn run_plans(
     let output = &context.output;
     // The plan is for the person and goes to stderr, so it never mixes with `--json`.
     output.note(&render_plans(mesh, plans, options.verbose, output.style).await);
+    note_check_warnings(context, mesh, plans).await;
     if plans.planned.iter().any(|planned| planned.existing_run.is_none()) {
         confirm_plans(plans, action, options.yes)?;
     }

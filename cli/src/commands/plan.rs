@@ -1,10 +1,11 @@
 //! `--show-plan`, `--save-plan` and `--dry-run`: what would happen, and what would stop it.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use futures::future::join_all;
 use mesh_core::model::ids::ServiceId;
-use mesh_core::plan::{Plan, PlanKind};
+use mesh_core::plan::{Action, Plan, PlanKind, ResourceStep};
 use mesh_core::state::run::RunState;
 use serde_json::{Value, json};
 
@@ -13,7 +14,7 @@ use crate::args::{self, FailoverTarget};
 use crate::estimate::{DurationEstimate, estimate_duration};
 use crate::exit::Exit;
 use crate::failure::{CommandResult, Failure};
-use crate::mesh::{Mesh, Plans};
+use crate::mesh::{Mesh, Plans, ServicePlan};
 use crate::output::TextStyle;
 use crate::plan_file;
 use crate::render::preflight::PreflightOutcome;
@@ -44,6 +45,7 @@ pub(super) async fn show(
     }
     let rendered = render_plans(mesh, plans, verbose, context.output.style).await;
     context.output.emit(&planned_json(plans), || rendered)?;
+    note_check_warnings(context, mesh, plans).await;
     Ok(Exit::Ok)
 }
 
@@ -87,6 +89,30 @@ pub async fn render_plans(mesh: &Mesh, plans: &Plans, verbose: bool, style: Text
         out.push_str(&format!("{} {}: {}\n", style.yellow("skipped:"), skipped.service, skipped.reason));
     }
     out
+}
+
+/// Prints what the preflight checks of PostgreSQL switchovers warn of: only the servers know what is attached to them.
+/// A failover never waits for this.
+pub(super) async fn note_check_warnings(context: &Context, mesh: &Mesh, plans: &Plans) {
+    for planned in &plans.planned {
+        if !is_new_postgres_switchover(planned) {
+            continue;
+        }
+        let warnings: BTreeSet<String> = match mesh.check(&planned.plan).await {
+            Ok(checks) => checks.iter().flat_map(|check| mesh_view::text::warnings(&check.detail)).collect(),
+            Err(failure) => BTreeSet::from([format!("the preflight checks did not run: {}", failure.message)]),
+        };
+        for warning in warnings {
+            let label = context.output.style.yellow("warning:");
+            context.output.note(&format!("{label} {}: {warning}", planned.plan.service));
+        }
+    }
+}
+
+fn is_new_postgres_switchover(planned: &ServicePlan) -> bool {
+    planned.existing_run.is_none()
+        && planned.plan.kind == PlanKind::Switchover
+        && planned.plan.steps.iter().any(|step| matches!(step.action, Action::Resource(ResourceStep::Postgresql(_))))
 }
 
 async fn estimate_durations(mesh: &Mesh, plans: &Plans) -> Vec<DurationEstimate> {

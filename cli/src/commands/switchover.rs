@@ -11,7 +11,7 @@ use serde_json::json;
 use super::Context;
 use super::failover::{RunOptions, confirm_plans, later_services, run_plans};
 use super::follow::{FollowResult, exit_code, follow, follow_workflow};
-use super::plan::{dry_run_before, render_plans, require_plans, run_preflight, show};
+use super::plan::{dry_run_before, note_check_warnings, render_plans, require_plans, run_preflight, show};
 use crate::args::switchover::{FailbackArgs, ReprotectArgs, SwitchoverArgs};
 use crate::exit::Exit;
 use crate::failure::{CommandResult, Failure};
@@ -174,6 +174,7 @@ async fn confirm_failback(
         for kind in rebuilds.then_some(PlanKind::Reprotect).into_iter().chain([PlanKind::Switchover]) {
             let plans = mesh.plan(kind, Some(primary), None, std::slice::from_ref(id)).await?;
             output.note(&render_plans(mesh, &plans, false, output.style).await);
+            note_check_warnings(context, mesh, &plans).await;
             // No switchover can be planned during that run.
             if plans.planned.iter().any(|planned| planned.existing_run.is_some()) {
                 break;
@@ -243,6 +244,7 @@ async fn schedule(
     let first = plans.planned.iter().map(|planned| planned.wave).min().unwrap_or_default();
     require_single_wave(&later_services(plans, first))?;
     context.output.note(&render_plans(mesh, plans, verbose, context.output.style).await);
+    note_check_warnings(context, mesh, plans).await;
     let minute = text::minute(at);
     confirm_plans(plans, &format!("switch over at {minute}"), yes)?;
     let mut lines = Vec::new();
