@@ -159,7 +159,7 @@ async fn check_mesh(
 /// Reports what one coordinator knows about the services locally. The other checks need a leader and are skipped.
 fn check_without_quorum(report: &mut DoctorReport, selected: &[&Service], draft: Option<Draft<'_>>) {
     let not_checked = || {
-        let text = "agents, keys and AWS resources were not checked: the mesh has no leader";
+        let text = "agents, keys and resources were not checked: the mesh has no leader";
         Diagnostic::unknown("remaining checks", text, "restore the quorum first")
     };
     for service in selected {

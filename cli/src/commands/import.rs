@@ -27,6 +27,7 @@ pub async fn import(context: &Context, args: &ImportArgs) -> CommandResult {
     for line in &errors {
         context.output.note(&format!("{} {line}", context.output.style.yellow("not discovered:")));
     }
+    require_aws(&inventories)?;
     let regions = match (&args.primary, &args.standby) {
         (Some(primary), Some(standby)) => validate_regions(service, primary, standby, &inventories)?,
         _ => infer_regions(service, &inventories).map_err(|error| {
@@ -59,6 +60,19 @@ fn collect_inventories(responses: Vec<AgentResponse>) -> (BTreeMap<RegionId, Inv
         }
     }
     (inventories, errors)
+}
+
+/// Without credentials every listing fails for the same reason, and a draft would contain only errors.
+fn require_aws(inventories: &BTreeMap<RegionId, Inventory>) -> Result<(), Failure> {
+    let has_access = |inventory: &Inventory| !inventory.account.is_empty() || inventory.databases.gap().is_none();
+    if inventories.is_empty() || inventories.values().any(has_access) {
+        return Ok(());
+    }
+    let gaps = inventories.values().filter_map(|inventory| inventory.gaps.last());
+    let reasons: Vec<String> = gaps.take(1).map(|gap| gap.text.clone()).collect();
+    Err(Failure::refused("`import` discovers only AWS resources, and no agent can call AWS")
+        .details(reasons)
+        .hint("give the agents credentials; for a service without AWS, start from examples/postgres.yaml"))
 }
 
 fn validate_regions(

@@ -15,7 +15,6 @@ use mesh_core::controller::readiness::{
     StandbyReadiness,
 };
 use mesh_core::health::HealthStatus;
-use mesh_core::health::loss::{self, Onset};
 use mesh_core::model::ids::{Generation, RegionId, ServiceId};
 use mesh_core::model::time::Timestamp;
 use mesh_core::plan::{Plan, PlanKind, Step};
@@ -218,7 +217,7 @@ async fn check_standby(
     };
     let id = &service.manifest.service;
     let evidence = ObserverSnapshot::take(node, leader_since).evidence(node, [id]);
-    let lags = loss::samples(service, &evidence, Onset::now(evidence.now));
+    let lags = standby::lag_samples(service, &evidence);
     let results = results.as_deref().map_err(|error| *error);
     Some(standby::standby_readiness(service, to, results, &lags, evidence.now))
 }

@@ -39,6 +39,7 @@ pub const PART_TIMEOUT: Duration = Duration::from_secs(30);
 /// the two.
 const CONCURRENCY_MAX: usize = 2;
 const QUEUE_TIMEOUT: Duration = Duration::from_secs(35);
+const UNREACHABLE_HINT: &str = "check that it is available and that the agent can reach it, then try again";
 
 /// The providers of all kinds together.
 #[async_trait]
@@ -131,7 +132,7 @@ fn truncate(region: &RegionId, mut findings: Vec<Diagnostic>) -> Vec<Diagnostic>
 pub async fn with_timeout<T>(subject: &str, part: impl Future<Output = T>) -> Result<T, Diagnostic> {
     timeout(PART_TIMEOUT, part).await.map_err(|_| {
         let text = format!("no answer within {} s", PART_TIMEOUT.as_secs());
-        Diagnostic::unknown(subject, text, "check whether AWS is healthy in this region, then try again")
+        Diagnostic::unknown(subject, text, UNREACHABLE_HINT)
     })
 }
 
@@ -152,9 +153,7 @@ pub fn read_failure(subject: &str, error: ReadError) -> Diagnostic {
             let hint = format!("allow {operation} to the agents' role (deploy/ has the policy)");
             Diagnostic::problem(subject, reason, hint)
         }
-        ReadError::Unreadable(reason) => {
-            Diagnostic::unknown(subject, reason, "check whether AWS is healthy in this region, then try again")
-        }
+        ReadError::Unreadable(reason) => Diagnostic::unknown(subject, reason, UNREACHABLE_HINT),
     }
 }
 

@@ -13,12 +13,14 @@ use serde::{Deserialize, Serialize};
 
 use crate::controller::drift::open_alert;
 use crate::controller::engine::first_change::is_change;
-use crate::health::loss::LagSample;
+use crate::health::Evidence;
+use crate::health::loss::{self, LagSample, Onset};
 use crate::manifest::WriterMode;
 use crate::model::ids::RegionId;
 use crate::model::text::format_duration;
 use crate::model::time::Timestamp;
 use crate::plan::{Plan, Step};
+use crate::planner::LossEvidence;
 use crate::planner::PlanError;
 use crate::state::Service;
 use crate::state::alert::{AlertKind, DriftPhase};
@@ -116,6 +118,16 @@ pub fn standby_readiness(
 pub fn second_writer(service: &Service) -> Option<&RegionId> {
     let alert = open_alert(service, AlertKind::SecondWriter)?;
     (!alert.is_in_phase(DriftPhase::Corrected) && alert.to != service.active).then_some(&alert.to)
+}
+
+/// The lag that readiness is evaluated by. The time after a primary has failed is no lag, so the samples from before
+/// the outage count for as long as they are fresh.
+pub fn lag_samples(service: &Service, evidence: &Evidence) -> Vec<LagSample> {
+    let before_outage = LossEvidence::from_health(service, evidence).lag;
+    match before_outage.iter().any(|sample| evidence.now.since(sample.at) <= LAG_AGE_MAX) {
+        true => before_outage,
+        false => loss::samples(service, evidence, Onset::now(evidence.now)),
+    }
 }
 
 /// The copies that are too far behind, and those whose lag is unknown.

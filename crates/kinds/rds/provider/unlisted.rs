@@ -10,7 +10,7 @@ use mesh_providers::diagnostics::{DiagnosticContext, read_failure, with_timeout}
 use super::discover;
 
 pub(super) async fn diagnose(context: &DiagnosticContext<'_>, request: &DiagnoseParams) -> Vec<Diagnostic> {
-    if !request.manifest.regions.contains_key(context.region) {
+    if !request.manifest.regions.contains_key(context.region) || !context.needs_aws(request) {
         return Vec::new();
     }
     let subject = format!("{} rds", context.region);
@@ -19,7 +19,6 @@ pub(super) async fn diagnose(context: &DiagnosticContext<'_>, request: &Diagnose
             let warning = evaluate(&subject, request, context.region.as_str(), &items);
             warning.into_iter().chain(truncated.then(|| truncation_warning(&subject, items.len()))).collect()
         }
-        Ok(Err(_)) | Err(_) if !context.needs_aws(request) => Vec::new(),
         Ok(Err(error)) => vec![read_failure(&subject, error)],
         Err(diagnostic) => vec![diagnostic],
     }

@@ -3,26 +3,21 @@
 use std::collections::BTreeMap;
 
 use mesh_core::diagnostics::{DiagnoseParams, Diagnostic, DiagnosticScope};
-use mesh_core::manifest::Manifest;
 use mesh_provider_api::config::HookConfig;
 
 use super::{DiagnosticContext, agent, channels, probes, programs, topics, with_timeout};
 
 pub(super) async fn diagnose(context: &DiagnosticContext<'_>, request: &DiagnoseParams) -> Vec<Diagnostic> {
-    let mut findings = match with_timeout(&subject_of_agent(context), agent::diagnose(context)).await {
-        Ok(results) => results,
-        Err(finding) => vec![finding],
+    let subject = subject_of_agent(context);
+    let mut findings = match context.needs_aws(request) {
+        true => with_timeout(&subject, agent::diagnose(context)).await.unwrap_or_else(|finding| vec![finding]),
+        false => vec![Diagnostic::ok(&subject, "responds")],
     };
-    if !context.needs_aws(request)
-        && let Some(credentials) = findings.first_mut().filter(|finding| finding.level.is_blocking())
-    {
-        *credentials = without_aws(&credentials.subject, &request.manifest);
-    }
     // Without credentials every further check fails for the same reason.
     let lacks_credentials = findings.first().is_some_and(|credentials| credentials.level.is_blocking());
     let is_service_region = request.manifest.regions.contains_key(context.region);
     let hooks = request.manifest.fence.hooks().filter(|_| is_service_region);
-    findings.extend(hooks.filter_map(|hook| missing_hook(&subject_of_agent(context), &context.config.hooks, hook)));
+    findings.extend(hooks.filter_map(|hook| missing_hook(&subject, &context.config.hooks, hook)));
     if request.scope == DiagnosticScope::Agent || lacks_credentials {
         findings.extend(programs::disallowed_steps(context, request));
         return findings;
@@ -49,14 +44,6 @@ pub(super) async fn diagnose(context: &DiagnosticContext<'_>, request: &Diagnose
 
 pub(super) fn subject_of_agent(context: &DiagnosticContext<'_>) -> String {
     format!("{} agent {}", context.region, context.agent)
-}
-
-fn without_aws(subject: &str, manifest: &Manifest) -> Diagnostic {
-    let text = "cannot call AWS, and the manifest names nothing in AWS";
-    match manifest.steps.is_empty() && manifest.procedures.is_empty() {
-        true => Diagnostic::ok(subject, text),
-        false => Diagnostic::warning(subject, text, "if a program of its steps calls AWS, give the agent credentials"),
-    }
 }
 
 /// Any agent of a region may have to fence it, or to unfence it after the promotion.

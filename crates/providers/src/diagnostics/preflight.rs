@@ -120,9 +120,7 @@ pub fn evaluate(subject: String, observation: ResourceObservation) -> (Diagnosti
         }
         ResourceObservation::Ambiguous { reason }
         | ResourceObservation::OtherHost { reason }
-        | ResourceObservation::Unreadable { reason } => {
-            Diagnostic::unknown(subject, reason, "check whether AWS is healthy in this region, then try again")
-        }
+        | ResourceObservation::Unreadable { reason } => Diagnostic::unknown(subject, reason, super::UNREACHABLE_HINT),
     };
     (finding, None)
 }
