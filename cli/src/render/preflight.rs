@@ -54,7 +54,8 @@ pub fn forecast(plan: &Plan, checks: &[StepCheck]) -> PreflightOutcome {
         .iter()
         .filter(|check| {
             is_blocking(check.result)
-                && !step(check).is_some_and(|step| is_notification(step) || queries_resolvers(step))
+                && !step(check)
+                    .is_some_and(|step| is_notification(step) || queries_resolvers(step) || plan.is_remote_pool(step))
         })
         .map(
             |check| {

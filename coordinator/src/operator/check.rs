@@ -7,6 +7,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use mesh_core::auth::Identity;
 use mesh_core::model::ids::{RegionId, StepId, Token};
+use mesh_core::model::step_output::OTHER_HOST;
 use mesh_core::plan::job::Job;
 use mesh_core::plan::{Action, Direction, Plan, PlanKind, Step, StepRole, TargetSystem};
 use mesh_core::state::Service;
@@ -81,21 +82,39 @@ fn denied_as_blocked(mut check: v1::StepCheck) -> v1::StepCheck {
 pub async fn check_step(node: &Node, plan: &Plan, step: &Step, position: usize) -> v1::StepCheck {
     let mut sessions = node.sessions.in_region(&step.region);
     // Only the agents know which of them runs on the resource's host.
-    if !step.action.properties().needs_host {
+    let needs_host = step.action.properties().needs_host;
+    if !needs_host {
         sessions = pick(sessions, position).into_iter().collect();
     }
-    let checks = join_all(sessions.into_iter().map(|session| check_by(node, session, plan, step))).await;
-    let known = checks.into_iter().min_by_key(|check| check.result() == CheckResult::Unknown);
+    let report = check_by_all(node, &sessions, plan, step, false).await;
+    // As in a run, a fence that every agent declines falls back to one that needs no host, except in a switchover.
+    let may_fall_back = needs_host && step.action.role() == StepRole::Fence && plan.kind != PlanKind::Switchover;
+    if may_fall_back && report.result() == CheckResult::Unknown {
+        return check_by_all(node, &sessions, plan, step, true).await;
+    }
+    report
+}
+
+async fn check_by_all(
+    node: &Node,
+    sessions: &[Arc<Session>],
+    plan: &Plan,
+    step: &Step,
+    is_declined: bool,
+) -> v1::StepCheck {
+    let checks = join_all(sessions.iter().map(|session| check_by(node, Arc::clone(session), plan, step, is_declined)));
+    let known = checks.await.into_iter().min_by_key(|check| check.result() == CheckResult::Unknown);
     known.unwrap_or_else(|| step_check(step, CheckResult::Unknown, no_agents(&step.region), String::new()))
 }
 
-async fn check_by(node: &Node, session: Arc<Session>, plan: &Plan, step: &Step) -> v1::StepCheck {
+async fn check_by(node: &Node, session: Arc<Session>, plan: &Plan, step: &Step, is_declined: bool) -> v1::StepCheck {
     let agent = session.agent.to_string();
     let timeout = if plan.kind == PlanKind::Procedure { PROGRAM_CHECK_TIMEOUT } else { CHECK_TIMEOUT };
-    let job = match job(plan, step, timeout) {
+    let mut job = match job(plan, step, timeout) {
         Ok(job) => job,
         Err(reason) => return step_check(step, CheckResult::Unknown, reason, agent),
     };
+    job.evidence.extend(is_declined.then(|| (step.id.clone(), OTHER_HOST.to_owned())));
     let job = v1::Job::from(&job);
     match query_agent(node, session, Instant::now() + timeout, |session| session.check(job.clone())).await {
         Ok(report) => {

@@ -51,12 +51,14 @@ fn unconfirmed(checks: &[StepCheck]) -> String {
     }
 }
 
-/// Whether this check fails the preflight drill. An unknown result does, because it proves nothing. Notifications and
-/// resolver checks do not, because a failover completes without them.
+/// Whether this check fails the preflight drill. An unknown result does, because it proves nothing. Notifications,
+/// pools outside the target and resolver checks do not, because a failover completes without them.
 fn is_blocking(plan: &Plan, check: &StepCheck) -> bool {
     let mut steps = plan.steps.iter().filter(|step| step.id.as_str() == check.step);
     let is_optional = steps.any(|step| {
-        step.action.role() == StepRole::Notify || matches!(step.action, Action::AwaitDnsPropagation { .. })
+        step.action.role() == StepRole::Notify
+            || plan.is_remote_pool(step)
+            || matches!(step.action, Action::AwaitDnsPropagation { .. })
     });
     match check.result() {
         CheckResult::Ready | CheckResult::Satisfied => false,

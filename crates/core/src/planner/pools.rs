@@ -5,10 +5,30 @@
 
 use std::collections::BTreeSet;
 
-use super::{Builder, PlanError};
+use super::switchover::switchover_steps;
+use super::{Builder, PlanError, custom};
 use crate::kinds::StepDraft;
 use crate::kinds::writer::PoolSteps;
-use crate::model::ids::StepId;
+use crate::manifest::Manifest;
+use crate::model::ids::{RegionId, StepId};
+use crate::plan::STEPS_MAX;
+
+/// Why a service with pools could not move. A switchover is its longest plan.
+pub(super) fn size_error(manifest: &Manifest) -> Option<String> {
+    let from = manifest.primary()?;
+    let count_steps = |to: &RegionId| {
+        let builder = Builder { manifest, from, to, target_is_new: true, steps: Vec::new() };
+        if builder.pools().is_empty() {
+            return None;
+        }
+        let mut steps = switchover_steps(builder).ok()?;
+        custom::insert(manifest, from, to, &mut steps).ok()?;
+        custom::append_drains(manifest, from, to, &mut steps).ok()?;
+        Some(steps.len())
+    };
+    let count = manifest.regions.keys().filter(|to| *to != from).filter_map(count_steps).max()?;
+    (count > STEPS_MAX).then(|| format!("a switchover would have {count} steps, at most {STEPS_MAX} are allowed"))
+}
 
 impl Builder<'_> {
     pub(super) fn check_pools(&mut self) -> Result<BTreeSet<StepId>, PlanError> {

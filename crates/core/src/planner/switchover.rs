@@ -21,7 +21,34 @@ const TTL_MAX: Duration = Duration::from_secs(60);
 
 pub fn plan_switchover(service: &Service, to: &RegionId) -> Result<Plan, PlanError> {
     let service = &*service.with_effective_ttls();
-    let mut builder = move_builder(service, to)?;
+    let steps = switchover_steps(move_builder(service, to)?)?;
+    let from = &service.active;
+    let mut warnings = warnings(&service.manifest, from, to, !service.manifest.traffic.is_empty());
+    warnings.extend(super::shift::override_warning(service));
+    warnings.extend(persistent_connection_warnings(&service.manifest, from));
+    warnings.extend(super::reprotect::lost_writes_warnings(service, to));
+    let longest_ttl = ttl(&service.manifest);
+    if longest_ttl > TTL_MAX {
+        warnings.push(format!(
+            "resolvers may keep the old answers for {} s. To lower the TTLs before the move, set \
+             `policy.ttl-before-move` and schedule the switchover a day ahead (`--at`)",
+            longest_ttl.as_secs()
+        ));
+    }
+    let mut plan = finish(service, PlanKind::Switchover, to, steps, Vec::new(), PredictedLoss::Nothing)?;
+    if let Some(within) = rollback_timeout(&plan) {
+        warnings.push(format!(
+            "nobody can write from the fence of {from} until the promotion in {to}. If that takes more than {} \
+             s, or a step before the promotion fails, the mesh unfences {from}",
+            within.as_secs()
+        ));
+    }
+    plan.warnings = warnings;
+    Ok(plan)
+}
+
+/// The steps that follow from the manifest, without user-defined steps.
+pub(super) fn switchover_steps(mut builder: Builder<'_>) -> Result<Vec<Step>, PlanError> {
     let mut preflight = builder.preflight()?;
     preflight.extend(builder.check_sources()?);
     preflight.extend(builder.check_pools()?);
@@ -52,29 +79,7 @@ pub fn plan_switchover(service: &Service, to: &RegionId) -> Result<Plan, PlanErr
         None => builder.route_and_verify(&ready, followups)?,
     }
     builder.check_source_resolvers()?;
-    let from = &service.active;
-    let mut warnings = warnings(&service.manifest, from, to, !service.manifest.traffic.is_empty());
-    warnings.extend(super::shift::override_warning(service));
-    warnings.extend(persistent_connection_warnings(&service.manifest, from));
-    warnings.extend(super::reprotect::lost_writes_warnings(service, to));
-    let longest_ttl = ttl(&service.manifest);
-    if longest_ttl > TTL_MAX {
-        warnings.push(format!(
-            "resolvers may keep the old answers for {} s. To lower the TTLs before the move, set \
-             `policy.ttl-before-move` and schedule the switchover a day ahead (`--at`)",
-            longest_ttl.as_secs()
-        ));
-    }
-    let mut plan = finish(service, PlanKind::Switchover, to, builder.steps, Vec::new(), PredictedLoss::Nothing)?;
-    if let Some(within) = rollback_timeout(&plan) {
-        warnings.push(format!(
-            "nobody can write from the fence of {from} until the promotion in {to}. If that takes more than {} \
-             s, or a step before the promotion fails, the mesh unfences {from}",
-            within.as_secs()
-        ));
-    }
-    plan.warnings = warnings;
-    Ok(plan)
+    Ok(builder.steps)
 }
 
 /// How long after the first step that fences the old region it is unfenced, if nothing was promoted. None: the plan

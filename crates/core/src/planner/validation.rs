@@ -53,6 +53,11 @@ pub fn check(manifest: &Manifest) -> Vec<Problem> {
     custom::check_custom(manifest, &mut problems);
     migration::check_migration(manifest, &mut problems);
     infrastructure::check_infrastructure(manifest, &mut problems);
+    if problems.0.is_empty()
+        && let Some(reason) = super::pools::size_error(manifest)
+    {
+        problems.add("resources", reason, "each PgBouncer adds four steps: name fewer, or split the service");
+    }
     problems.0
 }
 

@@ -2,12 +2,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::fixtures::{EAST, WEST, cluster, region, service, shop};
 use crate::kinds::ResourceSpec;
-use crate::kinds::postgres::{PostgresInstance, Postgresql};
+use crate::kinds::postgres::{FenceMethod, PgBouncer, PostgresInstance, Postgresql};
 use crate::manifest::{Manifest, Resource};
-use crate::model::ids::StepId;
+use crate::model::ids::{Generation, StepId};
 use crate::plan::{Plan, PredictedLoss, Reversibility};
 use crate::planner::validation::check;
-use crate::planner::{LossEvidence, plan_failover, plan_rejoin};
+use crate::planner::{LossEvidence, plan_failover, plan_host_checks, plan_rejoin};
 use crate::state::Service;
 
 fn server(host: &str) -> PostgresInstance {
@@ -107,4 +107,45 @@ fn a_manifest_may_not_send_a_password_where_nobody_was_verified_or_name_paths() 
     assert!(problems(&|server| server.data_directory = Some("/var/../etc".to_owned())).contains(&at("data-directory")));
     assert!(!problems(&|server| server.host = "pg".to_owned()).is_empty(), "two regions, one server");
     assert!(problems(&|server| server.port = 0).contains(&at("port")));
+}
+
+#[test]
+fn every_host_and_pool_is_checked_once_whatever_the_fence() {
+    let manifest = Manifest { resources: vec![pooled("ledger", 1)], ..shop() };
+    let plans = plan_host_checks(&manifest, &region(WEST), Generation(1));
+    let steps = plans.iter().flat_map(|plan| &plan.steps);
+    let checks: Vec<_> = steps.map(|step| (step.action.name(), step.region.as_str())).collect();
+    assert_eq!(checks, [("postgres-check-host", EAST), ("postgres-check-host", WEST), ("pgbouncer-check", EAST)]);
+}
+
+#[test]
+fn pools_that_fit_in_no_plan_are_refused_with_the_manifest() {
+    let problems = |resources| check(&Manifest { resources, ..shop() });
+    let largest = || pooled(&"a".repeat(32), 8);
+    assert_eq!(problems(vec![largest()]), []);
+    assert!(plan(vec![largest()]).steps.len() > 16, "the longest name gives valid step ids");
+    let refused = problems(vec![largest(), pooled("b", 8)]);
+    assert!(refused.iter().any(|problem| problem.message.starts_with("a switchover would have")), "{refused:?}");
+}
+
+fn pooled(name: &str, pools: u16) -> Resource {
+    let instance = |at: &str| PostgresInstance {
+        data_directory: Some("/pg".to_owned()),
+        fence: Some(FenceMethod::ConnectionLimit),
+        ..server(&format!("{name}.{at}"))
+    };
+    let pool = |port| PgBouncer {
+        region: region(EAST),
+        host: name.to_owned(),
+        port,
+        user: "mesh".to_owned(),
+        password_file: None,
+        ca_file: None,
+        databases: vec!["app".to_owned()],
+        config_file: "/etc/pgbouncer/databases.ini".to_owned(),
+        drain_timeout: std::time::Duration::from_secs(5),
+    };
+    let instances = [EAST, WEST].map(|at| (region(at), instance(at))).into();
+    let kind = ResourceSpec::Postgresql(Postgresql { instances, pgbouncers: (1..=pools).map(pool).collect() });
+    Resource { name: name.to_owned(), kind }
 }
