@@ -181,7 +181,7 @@ impl AgentConfig {
             let key = if self.aws.access_key_id.is_some() { "access_key_id" } else { "secret_access_key" };
             return Some((key, "access_key_id and secret_access_key must be set together".to_owned()));
         }
-        None
+        validate::postgresql(&self.postgresql)
     }
 }
 
@@ -209,6 +209,10 @@ zones."int.example.com" = { servers = ["127.0.0.1:5300"], key_file = "int.tsig" 
 level = "info"
 [timing]
 call_timeout = 5000
+[postgresql]
+bin_dir = "/bin"
+data_directories = ["/pg"]
+units = { "/pg" = "postgresql@15-main" }
 "#;
 
     fn load(text: &str) -> Result<AgentConfig, String> {
@@ -234,6 +238,10 @@ call_timeout = 5000
             ("[\"127.0.0.1:7001\"]", "[]", "agent.toml:4:1"),
             ("call_timeout = 5000", "call_timeout = 5", "agent.toml:20:1"),
             ("secret_access_key = \"s\"\n", "", "agent.toml:12:1"),
+            ("/bin", "bin", "agent.toml:22:1"),
+            ("bin_dir", "# bin_dir", "agent.toml:23:1"),
+            ("[\"/pg\"]", "[]", "agent.toml:24:1"),
+            ("15-main", "*", "agent.toml:24:1"),
         ] {
             let error = load(&GOOD.replace(from, to)).expect_err(to);
             assert!(error.starts_with(location), "{to}: {error}");

@@ -95,7 +95,9 @@ pub(super) async fn run_plans(
     let output = &context.output;
     // The plan is for the person and goes to stderr, so it never mixes with `--json`.
     output.note(&render_plans(mesh, plans, options.verbose, output.style).await);
-    note_check_warnings(context, mesh, plans).await;
+    if plans.planned.iter().any(|planned| planned.plan.kind == PlanKind::Switchover) {
+        note_check_warnings(context, mesh, plans).await;
+    }
     if plans.planned.iter().any(|planned| planned.existing_run.is_none()) {
         confirm_plans(plans, action, options.yes)?;
     }

@@ -91,11 +91,11 @@ pub async fn render_plans(mesh: &Mesh, plans: &Plans, verbose: bool, style: Text
     out
 }
 
-/// Prints what the preflight checks of PostgreSQL switchovers warn of: only the servers know what is attached to them.
+/// Prints what the preflight checks of planned PostgreSQL moves warn of: only the servers know what is attached to them.
 /// A failover never waits for this.
 pub(super) async fn note_check_warnings(context: &Context, mesh: &Mesh, plans: &Plans) {
     for planned in &plans.planned {
-        if !is_new_postgres_switchover(planned) {
+        if !has_checks_to_show(planned) {
             continue;
         }
         let warnings: BTreeSet<String> = match mesh.check(&planned.plan).await {
@@ -109,9 +109,9 @@ pub(super) async fn note_check_warnings(context: &Context, mesh: &Mesh, plans: &
     }
 }
 
-fn is_new_postgres_switchover(planned: &ServicePlan) -> bool {
+fn has_checks_to_show(planned: &ServicePlan) -> bool {
     planned.existing_run.is_none()
-        && planned.plan.kind == PlanKind::Switchover
+        && matches!(planned.plan.kind, PlanKind::Switchover | PlanKind::Reprotect)
         && planned.plan.steps.iter().any(|step| matches!(step.action, Action::Resource(ResourceStep::Postgresql(_))))
 }
 

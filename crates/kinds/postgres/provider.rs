@@ -39,6 +39,7 @@ mod connect;
 mod count;
 mod demote;
 mod diagnose;
+mod failback;
 mod fence;
 mod fence_record;
 mod fence_state;
@@ -261,7 +262,13 @@ impl PostgresProvider {
                 };
                 Ok(clients::observe(&observed, &source.address(), &instance.address(), *percent))
             }
-            PostgresStep::Rejoin { instance, source } => self.observe_rejoin(job, instance, source).await,
+            PostgresStep::Rejoin { instance, source } => {
+                let observed = self.observe_rejoin(job, instance, source).await?;
+                if job.is_dry_run() && matches!(observed, ResourceObservation::Ready { .. }) {
+                    return Ok(self.preview_failback(instance, source).await);
+                }
+                Ok(observed)
+            }
         }
     }
 

@@ -20,8 +20,7 @@ use crate::model::ids::RegionId;
 use crate::model::text::format_duration;
 use crate::model::time::Timestamp;
 use crate::plan::{Plan, Step};
-use crate::planner::LossEvidence;
-use crate::planner::PlanError;
+use crate::planner::{LossEvidence, PlanError};
 use crate::state::Service;
 use crate::state::alert::{AlertKind, DriftPhase};
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::Path;
 
-use super::{HookConfig, ProgramConfig, ProgramRisk, ZoneConfig};
+use super::{HookConfig, PostgresConfig, ProgramConfig, ProgramRisk, ZoneConfig};
 use crate::allow;
 
 /// Hooks of one agent, and words of one command.
@@ -20,6 +20,30 @@ pub const WILDCARD_RISK: &str = r#"accepted_risks = ["wildcard-can-select-server
 pub const UPDATE_SERVERS_MAX: usize = 8;
 /// Name servers of one zone.
 pub const NAME_SERVERS_MAX: usize = 16;
+
+/// Validates `[postgresql]`, and returns the key of the first problem with its reason.
+pub fn postgresql(config: &PostgresConfig) -> Option<(&'static str, String)> {
+    let PostgresConfig { bin_dir, data_directories, units, pgbouncer_files } = config;
+    for (key, paths) in [
+        ("bin_dir", bin_dir.as_slice()),
+        ("data_directories", data_directories.as_slice()),
+        ("pgbouncer_files", pgbouncer_files.as_slice()),
+    ] {
+        if let Some(path) = paths.iter().find(|path| !path.is_absolute()) {
+            return Some((key, format!("{} must be an absolute path", path.display())));
+        }
+    }
+    if bin_dir.is_none() && !data_directories.is_empty() {
+        return Some(("data_directories", "data_directories needs bin_dir".to_owned()));
+    }
+    if let Some(directory) = units.keys().find(|directory| !data_directories.contains(directory)) {
+        return Some(("units", format!("{} has a unit, but is not in data_directories", directory.display())));
+    }
+    // systemctl would expand a pattern, and stop every unit that matches.
+    let is_allowed = |c: char| c.is_ascii_alphanumeric() || ":-_.@\\".contains(c);
+    let invalid = units.values().find(|unit| unit.is_empty() || !unit.chars().all(is_allowed))?;
+    Some(("units", format!("{invalid:?} must be the name of one unit, like postgresql@15-main")))
+}
 
 /// Validates the hooks' configuration, and returns the first problem.
 pub fn hooks(hooks: &BTreeMap<String, HookConfig>) -> Option<String> {
