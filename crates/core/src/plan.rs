@@ -393,11 +393,14 @@ impl Plan {
     /// never blocks a run.
     pub fn is_post_move(&self, step: &Step) -> bool {
         let role = step.action.role();
-        // A connection pool outside the target may be lost with its region.
-        let is_remote_pool = self.kind == PlanKind::Failover && role == StepRole::Reconfigure && step.region != self.to;
         // A standby is complete without its pools.
         let is_repair = matches!(self.kind, PlanKind::Reprotect | PlanKind::Rejoin) && role == StepRole::Reconfigure;
-        role == StepRole::Drain || is_remote_pool || is_repair || self.is_drain(step)
+        role == StepRole::Drain || self.is_remote_pool(step) || is_repair || self.is_drain(step)
+    }
+
+    /// Whether the step changes a connection pool outside a failover's target. That pool may be lost with its region.
+    pub fn is_remote_pool(&self, step: &Step) -> bool {
+        self.kind == PlanKind::Failover && step.action.role() == StepRole::Reconfigure && step.region != self.to
     }
 
     /// Whether the step is a command with `after: switchover`, or the wait before such commands.
