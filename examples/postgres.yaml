@@ -2,10 +2,10 @@
 #
 #   meshctl validate -f examples/postgres.yaml
 #
-# The mesh's user is a superuser of its own on every server: a fence blocks all databases for everybody else, and only a
-# superuser can change a server's settings, end others' sessions and promote it. Its password, and the CA certificates that
-# the servers' certificates are verified with, are files of these names in the agents' directory of credentials
-# (agent.toml, credentials_dir).
+# The mesh needs a superuser of its own on every server, which pg_hba.conf also admits for replication. Its password and the
+# servers' CA certificates are files in the agents' credentials_dir.
+#
+# docs/start/postgresql.md prepares the agent on each database host.
 apiVersion: mesh/v1
 service: orders
 description: Orders, with a PostgreSQL of its own
@@ -40,7 +40,7 @@ resources:
           password-file: orders-postgres.password
           tls:
             ca-file: orders-postgres-ca.pem
-          # Only needed to make a former primary a replica again, and only if the agent on that host allows it.
+          # The agent on that host fences the server by restarting it as a standby, and can rebuild it.
           data-directory: /var/lib/postgresql/15/main
         us-west-2:
           host: pg.us-west-2.example.com

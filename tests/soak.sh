@@ -42,6 +42,7 @@ MESH_BINARIES="$target/debug" "$venv/bin/python" -m pytest -q -rs -p no:cachepro
 echo "soak: deploy/ in checkov, and the units under a real systemd"
 tests/checkov.sh
 tests/systemd-boot.sh
+tests/systemd-postgres.sh
 
 # only FILTER CARGO-OPTIONS...: runs the tests whose names contain FILTER. Cargo passes when there are none; this fails.
 only() {

@@ -1,12 +1,14 @@
 #!/usr/bin/env bash
 # Boots a real systemd in namespaces of its own, and runs tests/systemd-host.sh there: the shipped units, installed by install.sh.
+# An argument names another script of the repository. MESH_BINARIES is the directory of the programs.
 # Needs root, systemd 251 or newer, cgroup2 and overlayfs. The guest sees this machine's /usr, cannot write it, and has no network.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 PATH=$PATH:/usr/sbin:/sbin
 target=$(realpath "${CARGO_TARGET_DIR:-target}")
-# The longest wait in the guest is the watchdog's minute.
-SECONDS_MAX=600
+programs=$(realpath "${MESH_BINARIES:-$target/debug}")
+# A guest needs a few minutes on an idle machine.
+SECONDS_MAX=900
 
 # The first process of the namespaces: makes the guest's root, and becomes its systemd.
 boot() {
@@ -20,7 +22,7 @@ boot() {
   mount -t overlay overlay -o "lowerdir=/usr,upperdir=$1/changes/upper,workdir=$1/changes/work" "$root/usr"
   for link in bin sbin lib lib64; do ln -s "usr/$link" "$root/$link"; done
   mount --bind -o ro "$PWD" "$root/mnt/repository"
-  mount --bind -o ro "$target/debug" "$root/mnt/programs"
+  mount --bind -o ro "$programs" "$root/mnt/programs"
   mount -t proc proc "$root/proc"
   # systemd would change settings of the kernel, which are this machine's.
   mount --bind -o ro "$root/proc/sys" "$root/proc/sys"
@@ -50,7 +52,7 @@ boot() {
   printf '[Unit]\nDefaultDependencies=no\nRequires=systemd-journald.socket\nAfter=systemd-journald.socket\n' >"$units/systemd-journald.service"
   printf '[Service]\nType=notify\nExecStart=/usr/lib/systemd/systemd-journald\nStandardOutput=null\n' >>"$units/systemd-journald.service"
   printf '[Journal]\nReadKMsg=no\nAudit=\n' >"$root/etc/systemd/journald.conf"
-  cat >"$units/host.service" <<'END'
+  cat >"$units/host.service" <<END
 [Unit]
 Requires=systemd-journald.service
 After=systemd-journald.service
@@ -58,7 +60,7 @@ SuccessAction=exit-force
 FailureAction=exit-force
 [Service]
 Type=oneshot
-ExecStart=/mnt/repository/tests/systemd-host.sh
+ExecStart=/mnt/repository/$2
 ExecStopPost=/bin/sh -c 'journalctl --sync; journalctl >/var/log/journal.log'
 StandardOutput=append:/var/log/host.log
 END
@@ -71,7 +73,7 @@ END
     env -i container=mesh SYSTEMD_UNIT_PATH=/etc/systemd/system /usr/lib/systemd/systemd --unit=host.service
 }
 
-if [ "${1:-}" = boot ]; then boot "$2"; fi
+if [ "${1:-}" = boot ]; then boot "$2" "$3"; fi
 
 cgroups=$(findmnt -n -f -t cgroup2 -o TARGET || true)
 if [ "$(id -u)" != 0 ] || [ ! -x /usr/lib/systemd/systemd ] || [ ! -w "$cgroups" ] || ! grep -qw overlay /proc/filesystems ||
@@ -80,6 +82,7 @@ if [ "$(id -u)" != 0 ] || [ ! -x /usr/lib/systemd/systemd ] || [ ! -w "$cgroups"
   exit 0
 fi
 
+mkdir -p "$target"
 scratch=$(mktemp -d "$target/systemd-XXXXXX")
 cgroup=$cgroups/mesh-$(basename "$scratch")
 mkdir "$cgroup"
@@ -87,7 +90,8 @@ trap 'rm -rf --one-file-system "$scratch"; find "$cgroup" -depth -type d -delete
 status=0
 (
   echo "$BASHPID" >"$cgroup/cgroup.procs"
-  exec timeout --foreground --signal=KILL "$SECONDS_MAX" unshare --mount --pid --kill-child --net --uts --ipc --cgroup tests/systemd-boot.sh boot "$scratch"
+  exec timeout --foreground --signal=KILL "$SECONDS_MAX" unshare --mount --pid --kill-child --net --uts --ipc --cgroup \
+    tests/systemd-boot.sh boot "$scratch" "${1:-tests/systemd-host.sh}"
 ) </dev/null || status=$?
 logs=$scratch/root/var/log
 if [ "$status" != 0 ] || ! grep -qx 'all passed' "$logs/host.log"; then

@@ -8,7 +8,7 @@ WITHIN=180
 units=/etc/systemd/system
 cd
 
-passed() { echo "blocked: $*"; }
+passed() { echo "passed: $*"; }
 property() { systemctl show --value --property "$2" "$1"; }
 is() { [ "$(property "$1" "$2")" = "$3" ]; }
 is_not() { ! is "$@"; }

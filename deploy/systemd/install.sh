@@ -1,7 +1,9 @@
 #!/bin/sh
 # Installs or updates the mesh on this host, from the directory that this script is in: programs, units, and the files of
 # `config/`. Run it as root. docs/start/install.md makes the directory.
+# With --postgresql, the agent can restart and rebuild this host's PostgreSQL (docs/start/postgresql.md). Updates keep that.
 set -eu
+case $* in "" | --postgresql) ;; *) echo "usage: $0 [--postgresql]" >&2; exit 2 ;; esac
 cd "$(dirname "$0")"
 root=${DESTDIR:-}
 
@@ -20,9 +22,11 @@ for file in config/*; do
   install -o mesh -g mesh -m 600 "$file" "$root/etc/mesh/$name"
 done
 
+if [ "$*" = --postgresql ] || [ -e "$root/etc/mesh-agent/agent.toml" ]; then ./install-postgresql.sh; fi
+
 systemctl daemon-reload
 for program in coordinator agent; do
-  [ -e "$root/etc/mesh/$program.toml" ] || continue
+  [ -e "$root/etc/mesh/$program.toml" ] || [ -e "$root/etc/mesh-$program/$program.toml" ] || continue
   systemctl enable "mesh-$program"
   systemctl restart "mesh-$program"
 done

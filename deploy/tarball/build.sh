@@ -31,8 +31,8 @@ root=$scratch/$name
 
 install -d "$root/examples" "$root/iam"
 for program in $PROGRAMS; do install "$programs/$program" "$root/"; done
-install deploy/systemd/install.sh "$root/"
-install -m 644 deploy/systemd/*.service LICENSE-APACHE LICENSE-MIT CHANGELOG.md "$root/"
+install deploy/systemd/*.sh "$root/"
+install -m 644 deploy/systemd/*.service deploy/systemd/mesh-agent-postgresql.* LICENSE-APACHE LICENSE-MIT CHANGELOG.md "$root/"
 install -m 644 examples/* "$root/examples/"
 install -m 644 deploy/iam/*.json "$root/iam/"
 python3 deploy/sbom.py >"$root/mesh.cdx.json"
