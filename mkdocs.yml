@@ -69,6 +69,7 @@ nav:
       - reference/manifest.md
       - reference/rds.md
       - reference/postgresql.md
+      - reference/synchronous.md
       - reference/resources.md
       - reference/fences.md
       - reference/limits.md

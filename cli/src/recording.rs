@@ -115,6 +115,7 @@ impl RecordedState {
             longest_lease: Duration::ZERO,
             unreplicated: Default::default(),
             rejoined: Default::default(),
+            synchronous_standby: None,
             last_automatic_at: self.automatic_at,
             acknowledged_at: self.acknowledged_at,
             freeze: self.freeze.clone(),

@@ -89,7 +89,11 @@ impl WatchedService {
 
     /// The active region reads its fences too: the mesh fences another region only while this one is observed unfenced.
     fn fences(&self, local_region: &RegionId) -> impl Iterator<Item = (SignalKey, ProbeSpec)> {
-        drift::watched_fences(&self.manifest, local_region).into_iter().map(move |step| {
+        let mut steps = drift::watched_fences(&self.manifest, local_region);
+        if self.active == *local_region {
+            steps.extend(drift::watched_replication(&self.manifest, local_region));
+        }
+        steps.into_iter().map(move |step| {
             let (subject, interval) = (self.subject(local_region, &drift::subject(&step)), drift::read_interval(&step));
             let target = ProbeTarget::Fence { step: Box::new(step) };
             (

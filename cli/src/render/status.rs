@@ -184,6 +184,12 @@ fn constraints(view: &MeshStatus, service: &Service) -> Vec<String> {
     let now = view.now;
     let mut notes = Vec::new();
     let id = &service.manifest.service;
+    if service.manifest.is_synchronous() {
+        notes.push(format!(
+            "synchronous standby: {}",
+            service.synchronous_standby.as_ref().map_or("NONE", |region| region.as_str())
+        ));
+    }
     if let Some((rollout, _)) = service.active_rollout() {
         let paused = if rollout.paused.is_some() { ", PAUSED" } else { "" };
         let line = rollout::line(service, now);

@@ -86,6 +86,7 @@ fn sample_service() -> Service {
         longest_lease: Duration::ZERO,
         unreplicated: Default::default(),
         rejoined: Default::default(),
+        synchronous_standby: None,
         last_automatic_at: None,
         acknowledged_at: None,
         freeze: None,

@@ -275,6 +275,7 @@ fn decode(request: v1::MakePlanRequest) -> Result<PlanRequest, Status> {
     }
     let to = match kind {
         PlanKind::Procedure if workflow.is_some() => region(&request.to)?,
+        PlanKind::Replication => return Err(Status::invalid_argument("only the mesh changes the synchronous standby")),
         PlanKind::Fence => return Err(Status::invalid_argument(FENCE_IS_AUTOMATIC)),
         PlanKind::Switchover if request.to.is_empty() => {
             return Err(Status::invalid_argument("a switchover needs a target region"));

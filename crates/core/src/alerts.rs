@@ -158,6 +158,9 @@ pub(crate) fn recorded_remediations(kind: AlertKind, state: &Service, alert: &Al
                 .chain([acknowledge])
                 .collect()
         }
+        AlertKind::CommitsBlocked | AlertKind::NotSynchronous => {
+            vec![Remediation::new("Check the standbys", format!("meshctl doctor {service}"))]
+        }
         AlertKind::FailoverBlocked => vec![explain(), failover()],
         AlertKind::FailoverRecommended | AlertKind::Down => vec![failover(), explain()],
         AlertKind::StateDivergence => {

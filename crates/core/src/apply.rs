@@ -39,6 +39,7 @@ mod run_control;
 mod runs;
 mod shifts;
 mod steps;
+mod synchronous;
 mod target;
 #[cfg(test)]
 mod tests;

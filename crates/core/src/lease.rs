@@ -200,6 +200,8 @@ pub enum FenceProof {
     LeaseExpired { waited: Duration, promises: BTreeSet<AgentId> },
     /// The manifest specifies `unfenced: accepted`.
     Accepted,
+    /// Only the target can confirm the region's commits, and its promotion ends that. The region is fenced on its return.
+    Synchronous,
 }
 
 impl std::fmt::Display for FenceProof {
@@ -216,6 +218,7 @@ impl std::fmt::Display for FenceProof {
                     write!(f, ", and its extension by {} has ended", names(promises))
                 }
             }
+            Self::Synchronous => f.write_str("it cannot confirm a commit once its synchronous standby is promoted"),
             Self::Accepted => f.write_str("not confirmed: the manifest sets `unfenced: accepted`"),
         }
     }

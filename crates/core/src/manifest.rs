@@ -368,6 +368,11 @@ impl Manifest {
         self.by_kind().filter_map(|(name, resource)| resource.writer(name, from, to))
     }
 
+    /// Whether the mesh manages synchronous replication.
+    pub fn is_synchronous(&self) -> bool {
+        self.primary().is_some_and(|region| self.writers(region, region).flatten().any(|it| it.synchronous().is_some()))
+    }
+
     fn by_kind(&self) -> impl Iterator<Item = (&str, &ResourceSpec)> {
         KEYS.iter().flat_map(|key| self.resource_specs().filter(|(_, resource)| resource.key() == *key))
     }

@@ -88,6 +88,8 @@ pub enum PlanKind {
     Fence,
     /// A user-defined runbook, or a [`Workflow`]. It runs alongside the other runs of the service.
     Procedure,
+    /// Makes `to` the synchronous standby, or lets `from` commit alone if both are the same. Only the mesh begins it.
+    Replication,
 }
 
 impl fmt::Display for PlanKind {
@@ -102,6 +104,7 @@ impl fmt::Display for PlanKind {
             Self::Reprotect => "reprotect",
             Self::Fence => "fence",
             Self::Procedure => "procedure",
+            Self::Replication => "replication",
         })
     }
 }
@@ -113,6 +116,7 @@ impl PlanKind {
             Self::Failover | Self::Switchover => true,
             Self::TrafficSetup
             | Self::TrafficRepair
+            | Self::Replication
             | Self::Shift
             | Self::Rejoin
             | Self::Reprotect

@@ -27,6 +27,7 @@ mod pools;
 mod reprotect;
 mod shift;
 mod switchover;
+pub(crate) mod synchronous;
 mod traffic;
 pub mod validation;
 mod workflows;
@@ -105,20 +106,16 @@ pub(crate) fn plan_partial_failover(
     full_manifest: &Manifest,
 ) -> Result<Plan, PlanError> {
     let service = &*service.with_effective_ttls();
-    let steps = move_builder(service, to)?.fail_over()?;
+    let mut steps = move_builder(service, to)?.fail_over()?;
+    if service.is_protected_by(to) {
+        synchronous::adapt_checks(&mut steps);
+    }
     let manifest = &service.manifest;
     let mut warnings = warnings(manifest, &service.active, to, !full_manifest.traffic.is_empty());
     warnings.extend(shift::override_warning(service));
     warnings.extend(other_standbys(manifest, &service.active, to));
     warnings.extend(copies::warning(manifest, &service.active, to));
-    finish(
-        service,
-        PlanKind::Failover,
-        to,
-        steps,
-        warnings,
-        loss::expected(manifest, to, evidence.onset, &evidence.lag),
-    )
+    finish(service, PlanKind::Failover, to, steps, warnings, loss::expected(service, to, evidence.onset, &evidence.lag))
 }
 
 /// A builder for a move to `to`, or the reason why the service cannot move there.
@@ -190,7 +187,7 @@ pub fn is_reproducible(service: &Service, plan: &Plan) -> Result<bool, PlanError
             Some(workflow) => plan_workflow(service, workflow, Some(&plan.to))?,
             None => plan_procedure(service, plan.procedure.as_deref().unwrap_or_default())?,
         },
-        PlanKind::Fence => return Ok(false),
+        PlanKind::Fence | PlanKind::Replication => return Ok(false),
     };
     Ok(expected.steps == plan.steps
         && expected.from == plan.from
@@ -461,7 +458,7 @@ fn finish(
     kind: PlanKind,
     to: &RegionId,
     mut steps: Vec<Step>,
-    warnings: Vec<String>,
+    mut warnings: Vec<String>,
     loss: PredictedLoss,
 ) -> Result<Plan, PlanError> {
     if kind.moves() {
@@ -470,6 +467,9 @@ fn finish(
     }
     if kind == PlanKind::Switchover {
         custom::append_drains(&service.manifest, &service.active, to, &mut steps)?;
+    }
+    if kind.moves() && service.manifest.is_synchronous() {
+        warnings.push(format!("{to} commits without a standby until `meshctl service reprotect` has given it one"));
     }
     shift::undo_to_shares(service, &mut steps)?;
     let plan = Plan {

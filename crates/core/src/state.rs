@@ -137,6 +137,10 @@ pub struct Service {
     /// Former writers whose databases were seen as replicas since. If one accepts writes, somebody has promoted it, and a
     /// failover can adopt it. Any other former writer has outdated data.
     pub rejoined: BTreeSet<RegionId>,
+    /// The standby that has every confirmed commit, and without which the active region can confirm none. It is cleared
+    /// before the mesh changes anything that this depends on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub synchronous_standby: Option<RegionId>,
     /// The service may have moved, and the writing region is not confirmed: the state was restored from a backup, or an
     /// agent knows a newer generation. No region gets a lease, and agents keep answering health checks as before.
     pub unconfirmed: bool,

@@ -54,6 +54,7 @@ mod primary_info;
 pub mod probe;
 mod promote;
 mod promotion_info;
+mod quorum;
 mod rejoin;
 mod slots;
 pub(crate) mod state;
@@ -165,6 +166,12 @@ impl ResourceProvider for PostgresProvider {
     }
 
     async fn fence_state(&self, step: &Self::Step, _: Option<&Self::Step>) -> Result<Option<FenceState>, ReadError> {
+        if let PostgresStep::RequireStandby { instance, region, .. } = step {
+            return self.read_quorum(instance, Some(region)).await.map(Some).map_err(ReadError::Unreadable);
+        }
+        if let PostgresStep::ReleaseCommits { instance } = step {
+            return self.read_quorum(instance, None).await.map(Some).map_err(ReadError::Unreadable);
+        }
         let PostgresStep::Fence { instance, .. } = step else { return Ok(None) };
         self.read_fence(instance, READ_TIMEOUT).await.map(Some).map_err(ReadError::Unreadable)
     }
@@ -261,6 +268,11 @@ impl PostgresProvider {
                 };
                 Ok(clients::observe(&observed, &source.address(), &instance.address(), *percent))
             }
+            PostgresStep::NameStandby { instance } => self.observe_standby_name(job, instance).await,
+            PostgresStep::RequireStandby { instance, region, .. } => {
+                self.observe_quorum(job, instance, Some(region)).await
+            }
+            PostgresStep::ReleaseCommits { instance } => self.observe_quorum(job, instance, None).await,
             PostgresStep::Rejoin { instance, source } => self.observe_rejoin(job, instance, source).await,
         }
     }
@@ -291,6 +303,11 @@ impl PostgresProvider {
                 let preflight = step_output(job, PostgresStep::CHECK_REPLICA).ok_or_else(missing)?;
                 promote::call(&self.sessions, instance, job, &preflight, standbys).await
             }
+            (PostgresStep::NameStandby { instance }, _) => self.name_standby(job, instance).await,
+            (PostgresStep::RequireStandby { instance, standby, region }, _) => {
+                self.set_quorum(job, instance, Some((region.clone(), standby.clone()))).await
+            }
+            (PostgresStep::ReleaseCommits { instance }, _) => self.set_quorum(job, instance, None).await,
             (PostgresStep::Checkpoint { instance }, _) => self.checkpoint(job, instance).await,
             (PostgresStep::Pool { pool, action }, _) => self.call_pool(job, pool, action).await,
             (PostgresStep::Rejoin { instance, source }, _) => self.rejoin(job, instance, source).await,

@@ -15,11 +15,13 @@ use crate::{Permissions, ResourceKind, ServiceContext};
 mod patroni;
 mod pgbouncer;
 mod step;
+mod synchronous;
 mod writer;
 
 pub use patroni::Patroni;
 pub use pgbouncer::{PgBouncer, PoolAction};
 pub use step::PostgresStep;
+pub use synchronous::{StandbyLoss, Synchronous};
 
 /// PostgreSQL cuts longer names.
 const NAME_MAX: usize = 63;
@@ -33,6 +35,9 @@ pub struct Postgresql {
     /// The PgBouncer processes that follow the writer. A switchover pauses them, so that no transaction fails.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub pgbouncers: Vec<PgBouncer>,
+    /// A standby confirms every commit, so that a failover loses none and needs no approvals. Requires `rpo: 0s`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub synchronous: Option<Synchronous>,
 }
 
 /// How an agent of its region reaches the server of one region.
@@ -149,6 +154,7 @@ impl ResourceKind for Postgresql {
 
     fn check(&self, context: &ServiceContext<'_>, path: &str, problems: &mut Problems) {
         check_instances(context, &self.instances, &format!("{path}.instances"), problems);
+        synchronous::check(self, context, &format!("{path}.synchronous"), problems);
         pgbouncer::check(self, context, &format!("{path}.pgbouncers"), problems);
     }
 

@@ -41,16 +41,20 @@ pub enum Risk {
     LateArcCall,
     /// Some resolvers may answer a name from a zone that the mesh does not change.
     OtherDnsZone,
+    /// PostgreSQL reports success without its standby if the wait is cancelled, or `synchronous_commit` is lowered.
+    UnconfirmedCommits,
 }
 
 impl Risk {
-    pub const ALL: &[Self] = &[Self::Route53HealthFailOpen, Self::LateArcCall, Self::OtherDnsZone];
+    pub const ALL: &[Self] =
+        &[Self::Route53HealthFailOpen, Self::LateArcCall, Self::OtherDnsZone, Self::UnconfirmedCommits];
 
     pub const fn name(self) -> &'static str {
         match self {
             Self::Route53HealthFailOpen => "route53-health-fail-open",
             Self::LateArcCall => "late-arc-call",
             Self::OtherDnsZone => "other-dns-zone",
+            Self::UnconfirmedCommits => "unconfirmed-commits",
         }
     }
 

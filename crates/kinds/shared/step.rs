@@ -42,6 +42,11 @@ pub trait StepSpec {
         None
     }
 
+    /// The variant of this check for a target that has every confirmed commit. `None`: it is used as it is.
+    fn for_synchronous_target(&self) -> Option<ResourceStep> {
+        None
+    }
+
     /// The step that follows this fence in a region that has returned, and keeps the writes that the new region lacks.
     fn retain_lost_writes(&self, _failover: Generation, _to: &RegionId) -> Option<StepDraft> {
         None

@@ -48,6 +48,11 @@ pub trait Writer {
         Vec::new()
     }
 
+    /// `None` unless the mesh manages its synchronous replication.
+    fn synchronous(&self) -> Option<SynchronousSteps> {
+        None
+    }
+
     /// Waits until the target is at most `lag_max` behind. Returns the target's name, and the action.
     fn await_lag(&self, lag_max: Duration) -> (String, ResourceStep);
 
@@ -70,6 +75,18 @@ pub trait Writer {
 
     /// The same on the target's own host, for `meshctl service reprotect --postgresql-only`. None: the mesh has no access to that host.
     fn rejoin(&self, context: &ServiceContext<'_>) -> Option<RebuildStep>;
+}
+
+/// The steps that make the target the only standby that confirms commits. Its promotion must end those confirmations.
+pub struct SynchronousSteps {
+    /// In the target's region.
+    pub prepare: StepDraft,
+    /// In the source's region. Read as a fence, it is open if a commit can succeed without the target.
+    pub require: StepDraft,
+    /// Lets the source commit alone. Read as a fence, it is partial while commits wait for a lost standby.
+    pub release: StepDraft,
+    /// The manifest allows `release`.
+    pub may_release: bool,
 }
 
 /// The steps on one connection pool.

@@ -13,6 +13,7 @@ mod lost_replies;
 mod patroni;
 mod pgbouncer;
 mod planned;
+mod quorum;
 mod rejoin;
 mod retained_copies;
 mod round_trips;

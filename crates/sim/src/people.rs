@@ -333,6 +333,7 @@ impl World {
             PlanKind::Reprotect => planner::plan_reprotect(state, Some(to)),
             PlanKind::TrafficSetup
             | PlanKind::TrafficRepair
+            | PlanKind::Replication
             | PlanKind::Shift
             | PlanKind::Fence
             | PlanKind::Procedure => return None,
@@ -356,7 +357,7 @@ impl World {
         let by = PEOPLE[person].name.to_owned();
         let is_measured = kind == PlanKind::Failover && self.config.features.lifecycle.plan_files;
         let measures = is_measured && !self.bug(Bug::PlanFileKnowsTheLoss);
-        let loss = measures.then(|| loss::expected(&state.manifest, to, plan_evidence.onset, &plan_evidence.lag));
+        let loss = measures.then(|| loss::expected(state, to, plan_evidence.onset, &plan_evidence.lag));
         Some(Command::StartRun { plan: Box::new(plan), plan_hash, by, cause, loss, safety, approvals, parent: None })
     }
 

@@ -42,6 +42,7 @@ messages! {
         lost_writes,
         unreplicated,
         rejoined,
+        synchronous_standby,
         unconfirmed,
         writer_designated,
         newer_generation,

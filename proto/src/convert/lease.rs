@@ -39,6 +39,7 @@ oneofs! {
         Fenced { agents } in FencedProof,
         LeaseExpired { waited as waited_ms, promises } in LeaseEndedProof,
         Accepted,
+        Synchronous,
     };
 }
 

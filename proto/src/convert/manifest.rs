@@ -24,7 +24,7 @@ enums! {
     v1::WriterMode, "WriterMode" => WriterMode { Single, Multi }
     v1::RegionRole, "RegionRole" => RegionRole { Primary, Standby }
     v1::AutomaticMode, "AutomaticMode" => AutomaticMode { Off, Notify, Fence, Full }
-    v1::Risk, "Risk" => Risk { Route53HealthFailOpen, LateArcCall, OtherDnsZone }
+    v1::Risk, "Risk" => Risk { Route53HealthFailOpen, LateArcCall, OtherDnsZone, UnconfirmedCommits }
 }
 
 flag!(ReprotectPolicy { false => Manual, true => Automatic });

@@ -7,7 +7,7 @@ use mesh_core::plan::{Action, Plan, PlanKind, PredictedLoss, RetryPolicy, Revers
 use super::prelude::*;
 
 enums! {
-    v1::PlanKind, "PlanKind" => PlanKind { Failover, TrafficSetup, TrafficRepair, Rejoin, Fence, Reprotect, Switchover, Shift, Procedure }
+    v1::PlanKind, "PlanKind" => PlanKind { Failover, TrafficSetup, TrafficRepair, Rejoin, Fence, Reprotect, Switchover, Shift, Procedure, Replication }
     v1::Reversibility, "Reversibility" => Reversibility { NothingToUndo, Reversible, OneWay }
 }
 

@@ -1052,7 +1052,9 @@ pub fn alerts() -> Alerts {
     };
     let bare =
         Alert { deliveries: BTreeMap::new(), refused: BTreeSet::new(), resolved_at: Some(at(4_007)), ..alert.clone() };
-    let all = AlertKind::ALL.into_iter().map(|kind| (kind, bare.clone()));
+    // The golden files predate these kinds. `alert_conditions` covers them.
+    let is_golden = |kind: &AlertKind| !matches!(kind, AlertKind::CommitsBlocked | AlertKind::NotSynchronous);
+    let all = AlertKind::ALL.into_iter().filter(is_golden).map(|kind| (kind, bare.clone()));
     all.chain([(AlertKind::FailoverBlocked, alert)]).collect()
 }
 
@@ -1167,6 +1169,7 @@ pub fn service() -> Service {
         longest_lease: ms(17_000),
         unreplicated: Default::default(),
         rejoined: Default::default(),
+        synchronous_standby: None,
     }
 }
 
@@ -1303,6 +1306,7 @@ pub fn proofs() -> Vec<FenceProof> {
         FenceProof::Fenced { agents: agents.clone() },
         FenceProof::LeaseExpired { waited: Duration::from_millis(5_600), promises: agents },
         FenceProof::Accepted,
+        FenceProof::Synchronous,
     ]
 }
 
@@ -1333,6 +1337,7 @@ pub fn services() -> Vec<Service> {
             longest_lease: LEASE_DEFAULT,
             unreplicated: Default::default(),
             rejoined: Default::default(),
+            synchronous_standby: Some(region("us-west-2")),
             ..service()
         },
     ]

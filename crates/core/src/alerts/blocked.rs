@@ -184,6 +184,7 @@ pub fn blocked_run(run: &Run, now: Timestamp) -> Option<AlertCondition> {
                 | PlanKind::Switchover
                 | PlanKind::TrafficSetup
                 | PlanKind::TrafficRepair
+                | PlanKind::Replication
                 | PlanKind::Shift
                 | PlanKind::Rejoin
                 | PlanKind::Reprotect

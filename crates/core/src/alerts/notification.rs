@@ -327,6 +327,8 @@ fn subject(kind: AlertKind, service: &ServiceId, alert: &Alert) -> String {
         }
         AlertKind::SecondWriter => format!("{service}: two databases accept writes"),
         AlertKind::FenceDrift => format!("{service}: a fence in {} was found open", alert.to),
+        AlertKind::CommitsBlocked => format!("{service}: commits are BLOCKED by a lost standby"),
+        AlertKind::NotSynchronous => format!("{service}: a failover could lose commits"),
         AlertKind::DnsDrift => format!("{service}: a DNS name does not point to {}", alert.to),
         AlertKind::StalePool => format!("{service}: a connection pool may not lead to the writer"),
         AlertKind::Unfenced => format!("{service}: the old region may still accept writes"),

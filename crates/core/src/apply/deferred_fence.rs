@@ -138,7 +138,9 @@ impl ClusterState {
         let service =
             self.services.get_mut(&service_id).ok_or_else(|| not_found(format!("no service {service_id}")))?;
         let authority = service.authority.get_mut(region).filter(|authority| authority.state.is_unproven());
-        let Some(authority) = authority.filter(|_| awaits_proof && *proof != FenceProof::Accepted) else {
+        let Some(authority) =
+            authority.filter(|_| awaits_proof && !matches!(proof, FenceProof::Accepted | FenceProof::Synchronous))
+        else {
             return Err(precondition(format!("run {id} does not wait for {region} to be fenced")));
         };
         authority.state = AuthorityState::Proven { run: id.clone(), proof: proof.clone() };
@@ -164,6 +166,7 @@ impl ClusterState {
             (
                 PlanKind::TrafficSetup
                 | PlanKind::TrafficRepair
+                | PlanKind::Replication
                 | PlanKind::Shift
                 | PlanKind::Fence
                 | PlanKind::Procedure,

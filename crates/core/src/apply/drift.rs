@@ -33,7 +33,14 @@ impl ClusterState {
         phase: DriftPhase,
         text: &str,
     ) -> ApplyResult {
-        if !matches!(kind, AlertKind::SecondWriter | AlertKind::FenceDrift | AlertKind::DnsDrift) {
+        if !matches!(
+            kind,
+            AlertKind::SecondWriter
+                | AlertKind::FenceDrift
+                | AlertKind::DnsDrift
+                | AlertKind::CommitsBlocked
+                | AlertKind::NotSynchronous
+        ) {
             return Err(invalid(format!("{} is not an alert about drift", kind.name())));
         }
         let now = self.now;
@@ -60,7 +67,10 @@ impl ClusterState {
             service.record_unfenced_writes(region, is_corrected.then_some(now));
         }
         let mut change = changed(id, text.to_owned());
-        if kind != AlertKind::DnsDrift && !is_corrected {
+        if kind == AlertKind::NotSynchronous {
+            change.touched.extend(self.revoke_protection(id));
+        }
+        if matches!(kind, AlertKind::SecondWriter | AlertKind::FenceDrift) && !is_corrected {
             change.touched.extend(self.end_backoff(id, region));
         }
         Ok(change)

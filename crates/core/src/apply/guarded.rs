@@ -117,6 +117,7 @@ impl Service {
             return;
         }
         let previous = std::mem::replace(&mut self.active, region.clone());
+        self.synchronous_standby = None;
         self.unreplicated.remove(region);
         self.adopt_writes(region);
         if may_lose_writes {

@@ -54,6 +54,9 @@ impl ClusterState {
     /// Records that the region is fenced. The run's target may then be granted authority or, if the run is rolling
     /// back, the old region gets it back.
     pub(super) fn prove_fenced(&mut self, id: &RunId, region: &RegionId, proof: &FenceProof) -> ApplyResult {
+        if *proof == FenceProof::Synchronous {
+            return self.defer_fence(id, region);
+        }
         let now = self.now;
         let run = self.live_run(id)?;
         if run.retries_forever(Direction::Forward) {

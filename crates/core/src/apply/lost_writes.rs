@@ -43,6 +43,7 @@ impl ClusterState {
             PlanKind::Switchover
             | PlanKind::TrafficSetup
             | PlanKind::TrafficRepair
+            | PlanKind::Replication
             | PlanKind::Shift
             | PlanKind::Procedure => {}
         }

@@ -83,6 +83,10 @@ impl ClusterState {
             applied_by: by.to_owned(),
             applied_at: self.now,
             checks_since,
+            synchronous_standby: service
+                .synchronous_standby
+                .clone()
+                .filter(|_| service.manifest.resources == manifest.resources),
             longest_lease: service.longest_lease.max(manifest.fence.length),
             ..service
         };
@@ -169,6 +173,7 @@ impl ClusterState {
             )));
         }
         service.enabled = enabled;
+        service.synchronous_standby.take_if(|_| !enabled);
         service.writer_designated = false;
         let text = if enabled { format!("{id} is enabled") } else { format!("{id} is only observed") };
         Ok(StateChange { reply: Reply::Ok, touched: vec![Entity::Service(id.clone())], text })
@@ -276,6 +281,7 @@ fn new_service(manifest: &Manifest, removed: RemovedWatermarks) -> Result<Servic
         lost_writes: Vec::new(),
         unreplicated: BTreeMap::new(),
         rejoined: Default::default(),
+        synchronous_standby: None,
         unconfirmed: false,
         missing_reports: None,
         writer_designated: false,

@@ -27,8 +27,15 @@ pub const INTENT_MARGIN: u64 = 1_000_000;
 const GENERATIONS_PER_SECOND: u64 = 1;
 const INTENTS_PER_SECOND: u64 = 1_000;
 /// The alerts that follow from current readings.
-const OBSERVED_ALERTS: [AlertKind; 5] =
-    [AlertKind::SecondWriter, AlertKind::FenceDrift, AlertKind::DnsDrift, AlertKind::Outage, AlertKind::NoHealthData];
+const OBSERVED_ALERTS: [AlertKind; 7] = [
+    AlertKind::SecondWriter,
+    AlertKind::FenceDrift,
+    AlertKind::DnsDrift,
+    AlertKind::Outage,
+    AlertKind::NoHealthData,
+    AlertKind::CommitsBlocked,
+    AlertKind::NotSynchronous,
+];
 
 impl ClusterState {
     pub(super) fn restore(&mut self, backup: Hash32, made_at: Timestamp, lost_at: Timestamp) -> ApplyResult {
@@ -251,6 +258,7 @@ impl ClusterState {
 impl Service {
     /// Marks the writing region as unknown. Returns the runs that cannot continue.
     fn mark_unconfirmed(&mut self) -> Vec<RunId> {
+        self.synchronous_standby = None;
         self.enabled = false;
         // Agents direct clients according to this state, and the service may have moved since.
         self.unconfirmed = self.manifest.writer == WriterMode::Single || routing::is_health_routed(&self.manifest);
@@ -267,7 +275,7 @@ impl Service {
 
 /// Whether there is real proof that the region cannot write. `unfenced: accepted` does not count.
 fn is_proven(fence_proofs: &BTreeMap<RegionId, FenceProof>, region: &RegionId) -> bool {
-    fence_proofs.get(region).is_some_and(|proof| *proof != FenceProof::Accepted)
+    fence_proofs.get(region).is_some_and(|proof| !matches!(proof, FenceProof::Accepted | FenceProof::Synchronous))
 }
 
 /// The id of a fence run. It cannot collide with that of a move, since this generation has no move.

@@ -81,6 +81,7 @@ impl ClusterState {
         }
         check_current(service, plan)?;
         check_loss(plan, measurements.loss)?;
+        super::synchronous::check_protection(service, plan)?;
         self.check_no_pending_fence(service, plan)?;
         if let Some(reason) = third_writer(service, &plan.from, &plan.to).filter(|_| plan.kind.moves()) {
             return Err(precondition(reason));
@@ -133,6 +134,7 @@ impl ClusterState {
                 service.current_run = Some(run.id.clone());
             }
             service.update_failback_pending(&run);
+            service.clear_protection_for(&run.plan);
             service.record_dns_written(run.plan.kind);
             if !run.plan.kind.moves() {
                 service.advance_writer_generation(run.plan.generation);
@@ -189,6 +191,14 @@ impl ClusterState {
         if let Some((_, reason)) = run.failed_step().filter(|_| run.plan.is_drill()) {
             let reason = reason.to_owned();
             return self.end_workflow(id, &reason);
+        }
+        // The leader tries again. A blocked run would keep it from releasing the commits.
+        if let Some((_, reason)) =
+            run.failed_step().filter(|_| run.plan.kind == PlanKind::Replication && run.state == RunState::Running)
+        {
+            run.state = RunState::Refused { reason: reason.to_owned() };
+            touched.push(self.end_run(id, None));
+            return touched;
         }
         let service = self.services.get(&run.plan.service);
         let unproven = run.plan.workflow.is_none() && service.and_then(Service::revoking_region).is_some();
@@ -281,6 +291,7 @@ impl ClusterState {
             if let Some(run) = self.runs.get(id) {
                 service.update_failback_pending(run);
                 service.recheck_readiness_after(run);
+                service.record_protection(run, now);
                 service.record_pools_after(run, now);
             }
         }

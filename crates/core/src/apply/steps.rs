@@ -4,11 +4,13 @@ use std::collections::BTreeMap;
 
 use super::runs::log_event;
 use super::{ApplyResult, StateChange, conflict, invalid, not_found, precondition};
+use crate::lease::FenceProof;
 use crate::manifest::WriterMode;
 use crate::model::ids::{AgentId, Generation, IntentSeq, RegionId, RunId, ServiceId, StepId};
 use crate::model::time::Timestamp;
 pub use crate::plan::CALL_LIFETIME;
 use crate::plan::{Action, Direction, PlanKind, Step, TargetSystem};
+use crate::policy::progress::fence::{is_fenced_by_promotion, was_fence_skipped};
 use crate::policy::progress::{predecessors_settled, timing, write_pause};
 use crate::policy::safety;
 use crate::state::run::{
@@ -332,7 +334,10 @@ impl ClusterState {
         let service = self.services.get(&service_id).ok_or_else(|| not_found(format!("no service {service_id}")))?;
         let leased = service.manifest.fence.is_leased();
         let run = self.runs.get(id).ok_or_else(|| not_found(format!("no run {id}")))?;
-        let fenced_state = fence_proof(run, service.authority.get(&from).filter(|_| leased), now)?;
+        let fenced_state = match is_fenced_by_promotion(service, run) && was_fence_skipped(run) {
+            true => AuthorityState::Proven { run: id.clone(), proof: FenceProof::Synchronous },
+            false => fence_proof(run, service.authority.get(&from).filter(|_| leased), now)?,
+        };
         let has_fence =
             leased || run.plan.steps.iter().any(|step| crate::policy::progress::fence::fences_source(&run.plan, step));
         let service =

@@ -104,6 +104,7 @@ impl ClusterState {
         if !has_preflight_before_grant(plan) {
             return Err(invalid(format!("{} would get write authority before it has been checked", plan.to)));
         }
+        super::synchronous::check_protection(service, plan)?;
         if !is_loss_acceptable(service, run, &plan.loss) {
             return Err(precondition(format!(
                 "{} would lose more than was accepted: {}",

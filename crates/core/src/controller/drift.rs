@@ -20,8 +20,10 @@ mod dns;
 mod fences;
 mod readings;
 mod regions;
+mod synchronous;
 
 pub(crate) use regions::fence_blocker;
+pub use synchronous::watched_replication;
 
 /// The time limit of one reading.
 pub const READ_TIMEOUT: Duration = Duration::from_secs(5);
@@ -35,6 +37,7 @@ pub fn due(
 ) -> Vec<Command> {
     let mut commands = fences::due(cluster, service, evidence);
     commands.extend(dns::due(cluster, service, evidence, hash));
+    commands.extend(synchronous::due(cluster, service, evidence, hash));
     commands
 }
 

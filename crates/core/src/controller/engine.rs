@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use crate::lease::FenceProof;
 use crate::manifest::Manifest;
 use crate::model::ids::{AgentId, Generation, IntentSeq, RegionId, RunId, ServiceId, StepId, Token};
 use crate::model::time::Timestamp;
@@ -14,12 +15,12 @@ use crate::plan::job::{Job, NOTIFICATION_LOSS};
 use crate::plan::{Action, Direction, PlanKind, Step, StepRole, TargetSystem};
 use crate::policy::guard::{self, GuardDecision, GuardHealth};
 use crate::policy::progress::approvals::loss_approvals_missing;
-use crate::policy::progress::fence::was_fence_skipped;
+use crate::policy::progress::fence::{is_fenced_by_promotion, may_defer_fence, unanswered_fence, was_fence_skipped};
 use crate::policy::progress::standby::has_next_standby;
 use crate::policy::progress::{is_gated, predecessors_settled, timing, write_pause};
 use crate::state::health::HealthStatus;
 use crate::state::run::{
-    ExecutionState, INTENTS_MAX, Intent, MeasuredLoss, Outcome, OutcomeResult, RequiredAction, Run, RunState,
+    ExecutionState, INTENTS_MAX, Intent, MeasuredLoss, Outcome, OutcomeResult, RequiredAction, Run, RunCause, RunState,
     StepExecution,
 };
 use crate::state::{Authority, AuthorityState, ClusterState, Command, OpenCall, Service};
@@ -35,6 +36,10 @@ const GRANT_DELAY_MAX: Duration = Duration::from_secs(30);
 
 /// How soon to recheck the health of a region that a step depends on.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// An automatic failover to a synchronous standby defers its fence if the old region's agents have missed two pings.
+/// Safety does not depend on this time.
+const SYNCHRONOUS_SILENCE: Duration = Duration::from_secs(2);
 
 /// The leader's soft state.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -81,6 +86,13 @@ pub fn next(cluster: &ClusterState, view: &LeaderView) -> Vec<Command> {
             commands.push(rollback);
             continue;
         }
+        if fence_deferred_at(service, run, view).is_some_and(|at| at <= view.now)
+            && cluster.halt_reason(run, view.now).is_none()
+        {
+            let (run, region) = (run.id.clone(), run.plan.from.clone());
+            commands.push(Command::ProveFenced { run, region, proof: FenceProof::Synchronous });
+            continue;
+        }
         commands.extend(retry_fence_on_reconnect(run, view));
         let moving = matches!(run.state, RunState::Running | RunState::RollingBack) || run.only_awaits_approval();
         if !moving || cluster.halt_reason(run, view.now).is_some() {
@@ -106,6 +118,7 @@ pub fn next_wakeup(cluster: &ClusterState, view: &LeaderView) -> Option<Timestam
             continue;
         }
         times.extend(switchover_rollback::deadline(run));
+        times.extend(fence_deferred_at(service, run, view));
         if unanswered_dns_checks(run).next().is_some() {
             times.push(unreachable_at(&run.plan.from, view));
         }
@@ -262,6 +275,21 @@ fn unanswered_dns_checks(run: &Run) -> impl Iterator<Item = &Step> {
 fn unreachable_at(region: &RegionId, view: &LeaderView) -> Timestamp {
     let last_seen = view.agents.values().filter(|agent| agent.region == *region).map(|agent| agent.last_seen);
     last_seen.max().unwrap_or_default().max(view.leader_since).plus(view.agent_timeout)
+}
+
+/// When a failover to the synchronous standby continues without its fence. A fence that works is awaited, since it also
+/// saves the unconfirmed commits.
+fn fence_deferred_at(service: &Service, run: &Run, view: &LeaderView) -> Option<Timestamp> {
+    if !may_defer_fence(service, run) || !first_change::is_due(service, run, view) {
+        return None;
+    }
+    let has_failed = matches!(run.state, RunState::Blocked { need: RequiredAction::LossApproval { .. }, .. });
+    let last_seen = view.agents.values().filter(|agent| agent.region == run.plan.from).map(|agent| agent.last_seen);
+    Some(match run.cause {
+        _ if has_failed || unanswered_fence(run).is_some() => view.now,
+        RunCause::Automatic { .. } => last_seen.max().unwrap_or_default().plus(SYNCHRONOUS_SILENCE),
+        RunCause::Manual | RunCause::OverrideFreeze { .. } => unreachable_at(&run.plan.from, view),
+    })
 }
 
 /// Fails unanswered DNS checks if the old region is lost, since Route 53's control plane or a zone's server may be lost
@@ -439,8 +467,9 @@ fn due_step(
     {
         return None;
     }
-    let leased = service.manifest.fence.is_leased();
-    if step.action == Action::Grant && !leased && was_fence_skipped(run) && loss_approvals_missing(run, view.now) > 0 {
+    let has_proof = service.manifest.fence.is_leased() || is_fenced_by_promotion(service, run);
+    if step.action == Action::Grant && !has_proof && was_fence_skipped(run) && loss_approvals_missing(run, view.now) > 0
+    {
         return fail(format!("the data-loss approval for {} is no longer valid", run.plan.from));
     }
     if step.action == Action::Grant {

@@ -106,7 +106,7 @@ impl<'a> Evaluator<'a> {
         let to =
             requested.or_else(|| target::choose(cluster, service, onset, region_health, evidence, &samples, others));
         let loss = match &to {
-            Some(to) => loss::expected(&service.manifest, to, onset, &samples),
+            Some(to) => loss::expected(service, to, onset, &samples),
             None => PredictedLoss::Unknown,
         };
         Self { cluster, service, region_health, evidence, active, to, onset, loss }

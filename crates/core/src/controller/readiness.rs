@@ -126,6 +126,11 @@ fn check_lag(
     now: Timestamp,
 ) -> (Vec<ReadinessBlocker>, Vec<String>) {
     let (mut lagging, mut unmeasured) = (Vec::new(), Vec::new());
+    if service.manifest.is_synchronous() {
+        let text = format!("{to} is not the synchronous standby, so it may lack confirmed commits");
+        lagging.extend((!service.is_protected_by(to)).then_some(ReadinessBlocker { cause: NotReadyCause::Lag, text }));
+        return (lagging, unmeasured);
+    }
     let objective = service.manifest.objectives.rpo;
     for resource in service.manifest.resources.iter().filter(|resource| resource.kind.lag().is_some()) {
         // Where every copy accepts writes, no datapoint means that nothing was written.

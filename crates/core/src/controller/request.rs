@@ -95,6 +95,7 @@ pub fn plan<'f>(
         (PlanKind::Rejoin, Some(region)) => planner::plan_rejoin(service, region),
         (PlanKind::Rejoin, None) => return Err(invalid("no region is given")),
         (PlanKind::Reprotect, region) => planner::plan_reprotect(service, region.as_ref()),
+        (PlanKind::Replication, _) => return Err(invalid("only the mesh changes the synchronous standby")),
         (PlanKind::Fence, _) => return Err(invalid(FENCE_IS_AUTOMATIC)),
     };
     let mut plan = result.map_err(|error| refusal(&error))?;
@@ -119,7 +120,7 @@ pub fn measure(
     if plan.kind == PlanKind::Switchover {
         return (Some(PredictedLoss::Nothing), safety);
     }
-    let loss = loss::expected(&service.manifest, &plan.to, onset, &lag);
+    let loss = loss::expected(service, &plan.to, onset, &lag);
     let loss = if loss == PredictedLoss::Unknown { recent_planned_loss(&plan.loss, evidence.now) } else { loss };
     (Some(loss), safety)
 }

@@ -99,7 +99,11 @@ fn signal_of(manifest: &Manifest, resource: &str) -> String {
 }
 
 /// The largest of the databases' expected losses; unknown if one was never measured while both regions were up.
-pub fn expected(manifest: &Manifest, to: &RegionId, onset: Onset, samples: &[LagSample]) -> PredictedLoss {
+pub fn expected(service: &Service, to: &RegionId, onset: Onset, samples: &[LagSample]) -> PredictedLoss {
+    if service.is_protected_by(to) {
+        return PredictedLoss::Nothing;
+    }
+    let manifest = &service.manifest;
     // Nobody measures how old the last copy is.
     let mut worst = if manifest.copies_data() { PredictedLoss::Unknown } else { PredictedLoss::Nothing };
     for resource in manifest.promoted() {

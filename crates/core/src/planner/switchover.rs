@@ -73,7 +73,7 @@ pub fn plan_switchover(service: &Service, to: &RegionId) -> Result<Plan, PlanErr
             within.as_secs()
         ));
     }
-    plan.warnings = warnings;
+    plan.warnings.extend(warnings);
     Ok(plan)
 }
 
@@ -118,6 +118,7 @@ pub fn advice(
         | (
             PlanKind::TrafficSetup
             | PlanKind::TrafficRepair
+            | PlanKind::Replication
             | PlanKind::Shift
             | PlanKind::Rejoin
             | PlanKind::Reprotect

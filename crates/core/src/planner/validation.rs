@@ -21,6 +21,7 @@ mod infrastructure;
 mod migration;
 mod probe;
 mod rollouts;
+mod synchronous;
 
 /// All problems, in the order of the manifest; none if it may be applied.
 pub fn check(manifest: &Manifest) -> Vec<Problem> {
@@ -48,6 +49,7 @@ pub fn check(manifest: &Manifest) -> Vec<Problem> {
     check_policy(manifest, &mut problems);
     check_clients(manifest, &mut problems);
     fence::check_fence(manifest, &mut problems);
+    synchronous::check_synchronous(manifest, &mut problems);
     automatic::check_automatic(manifest, &mut problems);
     automatic::check_safety(manifest, &mut problems);
     custom::check_custom(manifest, &mut problems);

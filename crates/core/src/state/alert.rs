@@ -46,6 +46,8 @@ pub enum AlertKind {
     Unfenced,
     /// Clients fail in a region that serves, whatever its health.
     Outage,
+    /// Commits wait for a synchronous standby that is lost.
+    CommitsBlocked,
     /// A rollout's rollback is due, and does not happen.
     RollbackBlocked,
     /// No agent has a result for a region that serves.
@@ -64,6 +66,8 @@ pub enum AlertKind {
     Down,
     /// A scheduled switchover did not start.
     SwitchoverMissed,
+    /// The manifest asks for synchronous replication, and no standby is proven to have every confirmed commit.
+    NotSynchronous,
     /// No standby could take over for longer than the manifest allows.
     StandbyOverdue,
     /// No standby could take over now.
@@ -97,7 +101,7 @@ pub enum AlertKind {
 }
 
 impl AlertKind {
-    pub const ALL: [Self; 30] = [
+    pub const ALL: [Self; 32] = [
         Self::SecondWriter,
         Self::WriterUnconfirmed,
         Self::LossApproval,
@@ -105,6 +109,7 @@ impl AlertKind {
         Self::Decision,
         Self::Unfenced,
         Self::Outage,
+        Self::CommitsBlocked,
         Self::RollbackBlocked,
         Self::NoHealthData,
         Self::FenceDrift,
@@ -114,6 +119,7 @@ impl AlertKind {
         Self::FailoverRecommended,
         Self::Down,
         Self::SwitchoverMissed,
+        Self::NotSynchronous,
         Self::StandbyOverdue,
         Self::NotReady,
         Self::Drill,
@@ -146,6 +152,8 @@ impl AlertKind {
             Self::SecondWriter => "second-writer",
             Self::FenceDrift => "fence-drift",
             Self::DnsDrift => "dns-drift",
+            Self::CommitsBlocked => "commits-blocked",
+            Self::NotSynchronous => "not-synchronous",
             Self::StalePool => "stale-pool",
             Self::FailoverBlocked => "failover-blocked",
             Self::FailoverRecommended => "failover-recommended",
@@ -182,6 +190,8 @@ impl AlertKind {
             Self::SecondWriter
             | Self::FenceDrift
             | Self::DnsDrift
+            | Self::CommitsBlocked
+            | Self::NotSynchronous
             | Self::StalePool
             | Self::FailoverBlocked
             | Self::Outage
@@ -215,6 +225,8 @@ impl AlertKind {
             | Self::SecondWriter
             | Self::FenceDrift
             | Self::DnsDrift
+            | Self::CommitsBlocked
+            | Self::NotSynchronous
             | Self::StalePool
             | Self::FailoverBlocked
             | Self::Outage

@@ -52,7 +52,9 @@ impl AuthorityState {
     /// Was the authority taken without proof that the region accepts no more writes?
     pub const fn is_unproven(&self) -> bool {
         match self {
-            Self::AssumedFenced { .. } | Self::Proven { proof: FenceProof::Accepted, .. } => true,
+            Self::AssumedFenced { .. } | Self::Proven { proof: FenceProof::Accepted | FenceProof::Synchronous, .. } => {
+                true
+            }
             Self::Proven { proof: FenceProof::Fenced { .. } | FenceProof::LeaseExpired { .. }, .. }
             | Self::Granted
             | Self::Revoking { .. }
@@ -62,6 +64,11 @@ impl AuthorityState {
 }
 
 impl Service {
+    /// Whether a failover to `standby` loses no confirmed commit.
+    pub fn is_protected_by(&self, standby: &RegionId) -> bool {
+        self.synchronous_standby.as_ref() == Some(standby)
+    }
+
     /// Regions that may still accept writes.
     pub fn unfenced_regions(&self) -> impl Iterator<Item = (&RegionId, &FenceRun)> {
         let unproven = |region: &RegionId| self.authority.get(region).is_some_and(|it| it.state.is_unproven());

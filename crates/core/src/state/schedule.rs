@@ -69,9 +69,12 @@ impl Service {
     pub(crate) fn record_dns_written(&mut self, kind: PlanKind) {
         self.ttls.unwritten &= match kind {
             PlanKind::Failover | PlanKind::Switchover | PlanKind::TrafficRepair | PlanKind::Shift => false,
-            PlanKind::TrafficSetup | PlanKind::Rejoin | PlanKind::Reprotect | PlanKind::Fence | PlanKind::Procedure => {
-                true
-            }
+            PlanKind::TrafficSetup
+            | PlanKind::Rejoin
+            | PlanKind::Replication
+            | PlanKind::Reprotect
+            | PlanKind::Fence
+            | PlanKind::Procedure => true,
         };
     }
 }

@@ -50,6 +50,7 @@ mod schedule;
 mod second_writer;
 mod shifts;
 mod switchover;
+mod synchronous;
 mod targets;
 mod workflows;
 

@@ -52,7 +52,7 @@ impl Call {
         Ok(call)
     }
 
-    async fn terminate_older_sessions(&mut self) -> Result<(), CallResult> {
+    pub(super) async fn terminate_older_sessions(&mut self) -> Result<(), CallResult> {
         let (generation, intent) = (self.token.generation.0, self.token.intent.0);
         let numbers = format!("regexp_match(application_name, '^{CALL_SESSION_PREFIX} ([0-9]+)[.]([0-9]+)$')");
         let older = format!(

@@ -10,6 +10,9 @@ use super::connect::{ConnectError, Session, literal};
 /// A setting of the mesh's own, with the value that a promotion has emptied. Unlike a row, it does not replicate.
 pub(super) const SUSPENDED: &str = "mesh.suspended_standby_names";
 
+/// The application names of the standbys that the mesh manages begin with this.
+pub(super) const MANAGED_PREFIX: &str = "mesh-sync-";
+
 /// Programs that confirm commits only while a backup runs. PostgreSQL's `*` matches them too, but the mesh counts one
 /// only if it is named explicitly.
 const BACKUP_PROGRAMS: [&str; 2] = ["pg_basebackup", "pg_receivewal"];
@@ -61,6 +64,8 @@ impl SyncStandbyConfig {
 
 /// The statements that let a new primary commit without its standbys, until [`restore`].
 pub(super) fn suspend_sql(setting: &str) -> [String; 4] {
+    // Only a committed run may restore a managed setting.
+    let setting = if setting.contains(MANAGED_PREFIX) { "" } else { setting };
     [
         // Before PostgreSQL 17, ALTER SYSTEM accepts only names that the session knows.
         format!("SET {SUSPENDED} = ''"),

@@ -68,6 +68,15 @@ pub enum PostgresStep {
     /// `source` lacks, a copy of its data directory is kept.
     #[serde(rename = "postgres-rejoin")]
     Rejoin { instance: PostgresInstance, source: PostgresInstance },
+    /// Gives the standby the application name of its region.
+    #[serde(rename = "postgres-name-standby")]
+    NameStandby { instance: PostgresInstance },
+    /// Makes commits wait for `standby`, the server of `region`, and proves that it has every confirmed commit.
+    #[serde(rename = "postgres-require-standby")]
+    RequireStandby { instance: PostgresInstance, standby: PostgresInstance, region: RegionId },
+    /// Lets commits succeed without a standby, including those that wait now.
+    #[serde(rename = "postgres-release-commits")]
+    ReleaseCommits { instance: PostgresInstance },
     /// Waits until no client is at `source`, and `percent` of the sessions that its fence ended belong to applications that are
     /// connected to `instance` now.
     #[serde(rename = "postgres-clients")]
@@ -95,6 +104,9 @@ impl PostgresStep {
             | Self::Rejoin { instance, .. }
             | Self::CheckHost { instance }
             | Self::Checkpoint { instance }
+            | Self::NameStandby { instance }
+            | Self::RequireStandby { instance, .. }
+            | Self::ReleaseCommits { instance }
             | Self::Clients { instance, .. } => Some(instance),
         }
     }
@@ -106,6 +118,9 @@ impl StepSpec for PostgresStep {
             Self::CheckReplica { .. } => Self::CHECK_REPLICA,
             Self::CheckHost { .. } => Self::CHECK_HOST,
             Self::Checkpoint { .. } => "postgres-checkpoint",
+            Self::NameStandby { .. } => "postgres-name-standby",
+            Self::RequireStandby { .. } => "postgres-require-standby",
+            Self::ReleaseCommits { .. } => "postgres-release-commits",
             Self::Pool { action, .. } => action.name(),
             Self::Fence { .. } => Self::FENCE,
             Self::Unfence { .. } => "postgres-unfence",
@@ -121,7 +136,10 @@ impl StepSpec for PostgresStep {
         match self {
             Self::CheckReplica { .. } => StepRole::TargetPreflight,
             Self::CheckHost { .. } => StepRole::Preflight,
-            Self::Checkpoint { .. } => StepRole::Reconfigure,
+            Self::Checkpoint { .. }
+            | Self::NameStandby { .. }
+            | Self::RequireStandby { .. }
+            | Self::ReleaseCommits { .. } => StepRole::Reconfigure,
             Self::Pool { action, .. } => action.role(),
             Self::Fence { .. } => StepRole::Fence,
             Self::Unfence { .. } => StepRole::Unfence,
@@ -144,6 +162,13 @@ impl StepSpec for PostgresStep {
                 format!("check that {} can be restarted and rebuilt; changes nothing", instance.address())
             }
             Self::Checkpoint { instance } => format!("{}: CHECKPOINT", instance.address()),
+            Self::NameStandby { instance } => {
+                format!("{}: set application_name in primary_conninfo", instance.address())
+            }
+            Self::RequireStandby { instance, standby, .. } => {
+                format!("{}: set synchronous_standby_names to the name of {}", instance.address(), standby.address())
+            }
+            Self::ReleaseCommits { instance } => format!("{}: empty synchronous_standby_names", instance.address()),
             Self::Pool { pool, action } => action.title(pool),
             Self::Fence { instance, .. } if instance.demotes() => {
                 format!("{}: restart as a standby without a primary; open sessions end", instance.address())
@@ -187,6 +212,11 @@ impl StepSpec for PostgresStep {
         match self {
             Self::CheckReplica { .. } | Self::CheckHost { .. } | Self::Checkpoint { .. } => "none",
             Self::Pool { .. } => "the admin console answers",
+            Self::NameStandby { .. } => "the server is a streaming replica",
+            Self::RequireStandby { .. } => {
+                "exactly one standby has that name, and no setting lowers synchronous_commit"
+            }
+            Self::ReleaseCommits { .. } => "the server is a primary, and no newer change was applied",
             Self::Fence { .. } | Self::Unfence { .. } => {
                 "the server is a primary, and no newer fence or unfence was applied"
             }
@@ -209,6 +239,9 @@ impl StepSpec for PostgresStep {
             Self::CheckReplica { .. } => "in recovery, with its timeline, its lag and whether it streams",
             Self::CheckHost { .. } => "the data directory, programs and service unit, or Patroni's members",
             Self::Checkpoint { .. } => "the checkpoint has ended",
+            Self::NameStandby { .. } => "it streams under that name",
+            Self::RequireStandby { .. } => "a probe commit was seen waiting, and the standby has all earlier WAL",
+            Self::ReleaseCommits { .. } => "a probe commit succeeds",
             Self::Pool { .. } => "SHOW DATABASES and SHOW SERVERS",
             Self::Fence { instance, .. } if instance.demotes() => "in recovery; the last WAL position is recorded",
             Self::Fence { .. } => {
@@ -234,6 +267,9 @@ impl StepSpec for PostgresStep {
             Self::Rejoin { .. } => true,
             Self::CheckReplica { .. }
             | Self::Checkpoint { .. }
+            | Self::NameStandby { .. }
+            | Self::RequireStandby { .. }
+            | Self::ReleaseCommits { .. }
             | Self::AwaitCaughtUp { .. }
             | Self::AwaitLag { .. }
             | Self::Promote { .. }
@@ -263,6 +299,12 @@ impl StepSpec for PostgresStep {
     fn fence_for(&self, _: FencePurpose) -> Option<ResourceStep> {
         let Self::Fence { instance, .. } = self else { return None };
         Some(Self::Fence { instance: instance.clone(), replica_ok: true }.into())
+    }
+
+    /// WAL that only other standbys have was never confirmed.
+    fn for_synchronous_target(&self) -> Option<ResourceStep> {
+        let Self::CheckReplica { instance, source, promoted_ok, .. } = self.clone() else { return None };
+        Some(Self::CheckReplica { instance, source, promoted_ok, peers: Vec::new() }.into())
     }
 
     fn replication_problem(&self, output: &StepOutput) -> Option<String> {

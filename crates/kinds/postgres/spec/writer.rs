@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use mesh_model::ids::RegionId;
 
-use super::Postgresql;
 use super::step::PostgresStep;
+use super::{Postgresql, StandbyLoss};
 use crate::postgres::PostgresInstance;
-use crate::writer::{PoolSteps, RebuildStep, RegionHistory, ReprotectSteps, Writer, WriterResult};
+use crate::writer::{PoolSteps, RebuildStep, RegionHistory, ReprotectSteps, SynchronousSteps, Writer, WriterResult};
 use crate::{ResourceStep, ServiceContext, StepDraft};
 
 /// The calls of one attempt: a copy, the rebuild, and one that reports its failure.
@@ -18,6 +18,7 @@ struct PostgresWriter<'m> {
     resource: &'m Postgresql,
     old: &'m PostgresInstance,
     new: &'m PostgresInstance,
+    to: &'m RegionId,
 }
 
 pub(super) fn build<'m>(
@@ -28,7 +29,7 @@ pub(super) fn build<'m>(
 ) -> WriterResult<'m> {
     let instances = &resource.instances;
     let server = |region: &RegionId| instances.get(region).ok_or_else(|| format!("{name} has no server in {region}"));
-    Ok(Box::new(PostgresWriter { name, resource, old: server(from)?, new: server(to)? }))
+    Ok(Box::new(PostgresWriter { name, resource, old: server(from)?, new: server(to)?, to }))
 }
 
 impl Writer for PostgresWriter<'_> {
@@ -57,6 +58,25 @@ impl Writer for PostgresWriter<'_> {
     fn pools(&self) -> Vec<PoolSteps> {
         let pools = self.resource.pgbouncers.iter().zip(1..);
         pools.map(|(pool, nth)| pool.steps(format!("{}-{nth}", self.name), self.old, self.new)).collect()
+    }
+
+    fn synchronous(&self) -> Option<SynchronousSteps> {
+        let may_release = self.resource.synchronous?.on_standby_loss == StandbyLoss::Continue;
+        let (old, new) = (self.old.address(), self.new.address());
+        let require = PostgresStep::RequireStandby {
+            instance: self.old.clone(),
+            standby: self.new.clone(),
+            region: self.to.clone(),
+        };
+        Some(SynchronousSteps {
+            prepare: draft(format!("name the standby {new}"), PostgresStep::NameStandby { instance: self.new.clone() }),
+            require: draft(format!("make the commits of {old} wait for {new}"), require),
+            release: draft(
+                format!("let {old} commit without a standby"),
+                PostgresStep::ReleaseCommits { instance: self.old.clone() },
+            ),
+            may_release,
+        })
     }
 
     fn await_lag(&self, lag_max: Duration) -> (String, ResourceStep) {

@@ -117,6 +117,7 @@ pub fn outage(run: &Run) -> Option<Outage> {
         }
         PlanKind::TrafficSetup
         | PlanKind::TrafficRepair
+        | PlanKind::Replication
         | PlanKind::Shift
         | PlanKind::Rejoin
         | PlanKind::Reprotect

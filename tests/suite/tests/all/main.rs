@@ -51,6 +51,7 @@ mod restore;
 mod shifts;
 mod silent_region;
 mod standbys;
+mod synchronous;
 mod traces;
 mod wan_latency;
 mod watching;

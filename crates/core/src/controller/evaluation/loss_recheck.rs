@@ -78,7 +78,7 @@ fn check_loss(service: &Service, run: &Run, from: Option<&RegionHealth>, evidenc
     // A region that is not seen down may still accept writes.
     let down = from.filter(|from| from.health == HealthStatus::Down);
     let onset = down.map_or(Onset::now(now), |down| onset(service, down, now));
-    let measured = expected(&service.manifest, &run.plan.to, onset, &samples(service, evidence, onset));
+    let measured = expected(service, &run.plan.to, onset, &samples(service, evidence, onset));
     let has_health = from.is_some_and(|from| from.health != HealthStatus::Unknown);
     let is_measured = has_health && measured != PredictedLoss::Unknown;
     if !is_measured && was_down(run, from, now) {

@@ -224,7 +224,7 @@ fn record_increased_loss(
         HealthStatus::Healthy | HealthStatus::Suspect => Onset::now(evidence.now),
         HealthStatus::Unknown => return None,
     };
-    let loss = expected(&service.manifest, &run.plan.to, onset, &samples(service, evidence, onset));
+    let loss = expected(service, &run.plan.to, onset, &samples(service, evidence, onset));
     let (recorded, now) = (run.loss.total()?, loss.total()?);
     let objective = service.manifest.objectives.rpo;
     let has_increased = match awaits_approval(run) {

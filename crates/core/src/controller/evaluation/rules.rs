@@ -265,6 +265,9 @@ pub(super) fn readiness(
 
 /// Invariant RpoGate.
 pub(super) fn rpo(service: &Service, loss: &PredictedLoss, onset: Onset, now: Timestamp) -> RuleResult {
+    if let (PredictedLoss::Nothing, Some(standby)) = (loss, &service.synchronous_standby) {
+        return result("rpo", RuleState::Passed, format!("{standby} has every confirmed commit"));
+    }
     if *loss == PredictedLoss::Nothing {
         return result("rpo", RuleState::NotApplicable, "no database is promoted");
     }

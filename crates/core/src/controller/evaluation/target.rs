@@ -101,10 +101,11 @@ pub(super) fn choose<'r>(
 ) -> Option<RegionId> {
     candidates
         .min_by_key(|region| {
-            let loss: PredictedLoss = expected(&service.manifest, region, onset, samples);
+            let loss: PredictedLoss = expected(service, region, onset, samples);
             let total = loss.total();
             (
                 blockers(cluster, service, region, region_health, evidence).len(),
+                !service.is_protected_by(region),
                 readiness_blocker(service, region, evidence).is_some(),
                 service.manifest.rank(region),
                 total.is_none(),
@@ -125,7 +126,7 @@ pub fn suggest_target<'s>(
     candidates.min_by_key(|region| {
         let is_healthy = health_of(region) == Some(HealthStatus::Healthy);
         let is_independent = !service.manifest.share_fate(region, &service.active);
-        (!(is_healthy && is_independent), service.manifest.rank(region))
+        (!(is_healthy && is_independent), !service.is_protected_by(region), service.manifest.rank(region))
     })
 }
 

@@ -126,7 +126,12 @@ fn traffic(service: &Service, run: &Run, direction: Direction) -> Vec<StepEffect
         }
         // A setup keeps the answers of its DNS names, and the other plans have no step on names.
         (
-            PlanKind::TrafficSetup | PlanKind::Rejoin | PlanKind::Reprotect | PlanKind::Fence | PlanKind::Procedure,
+            PlanKind::TrafficSetup
+            | PlanKind::Rejoin
+            | PlanKind::Replication
+            | PlanKind::Reprotect
+            | PlanKind::Fence
+            | PlanKind::Procedure,
             _,
         ) => Vec::new(),
     }

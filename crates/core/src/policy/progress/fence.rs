@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use crate::manifest::{Fence, Fencing};
 use crate::model::ids::{RegionId, StepId};
 use crate::plan::{Action, Direction, Plan, PlanKind, Step, StepRole, TargetSystem};
+use crate::state::Service;
 use crate::state::run::{ExecutionState, Run, Stall, StallKind};
 
 /// Was the old region, or the last of its writes, given up without proof?
@@ -12,6 +13,24 @@ pub(crate) fn was_fence_skipped(run: &Run) -> bool {
     run.plan.steps.iter().filter(|step| fences_source(&run.plan, step)).any(|step| {
         run.work(&step.id, Direction::Forward).is_some_and(|work| matches!(work.state, ExecutionState::Skipped { .. }))
     })
+}
+
+/// Whether the promotion itself stops the old region from confirming commits, so that the grant needs no fence. A service
+/// with leases still waits for their end.
+pub(crate) fn is_fenced_by_promotion(service: &Service, run: &Run) -> bool {
+    run.plan.kind == PlanKind::Failover
+        && run.rollback.is_none()
+        && service.is_protected_by(&run.plan.to)
+        && !service.manifest.fence.is_leased()
+}
+
+/// Whether such a run waits for its fence or its catch-up, and for no check.
+pub(crate) fn may_defer_fence(service: &Service, run: &Run) -> bool {
+    let is_remaining = |step: &Step| fences_source(&run.plan, step) && !is_finished(run, &step.id);
+    is_fenced_by_promotion(service, run)
+        && service.authority.get(&run.plan.from).is_some_and(|old| old.state.may_write())
+        && is_preflight_done(run)
+        && run.plan.steps.iter().any(is_remaining)
 }
 
 /// Is the step part of the proof that the old region writes no more?

@@ -43,6 +43,12 @@ pub(crate) fn measure(run: &mut Run, service: Option<&Service>, now: Timestamp) 
         (true, _) => MeasuredLoss::Nothing {
             basis: "the target had every write of the fenced primary before it was promoted".to_owned(),
         },
+        (false, None) if service.is_some_and(|service| service.is_protected_by(&run.plan.to)) => {
+            MeasuredLoss::Nothing {
+                basis: "the target had every confirmed commit. A reprotect keeps and lists the unconfirmed ones"
+                    .to_owned(),
+            }
+        }
         (false, Some((_, loss))) => loss,
         (false, None) => estimate_loss(run, &promotions, service, now),
     };

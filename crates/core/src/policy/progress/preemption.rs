@@ -55,6 +55,7 @@ impl Run {
             PlanKind::TrafficRepair => "repairs traffic records".to_owned(),
             PlanKind::Rejoin | PlanKind::Reprotect => format!("makes {to} a standby"),
             PlanKind::Failover | PlanKind::Switchover => format!("moves the service to {to}"),
+            PlanKind::Replication => "changes the synchronous standby".to_owned(),
             PlanKind::Fence => format!("fences {to}"),
             PlanKind::Procedure => "runs a procedure".to_owned(),
         }
@@ -77,9 +78,10 @@ impl Service {
     pub fn is_preemptible(&self, run: &Run, kind: PlanKind) -> bool {
         let is_preemptible = match kind {
             PlanKind::Failover => self.is_preemptible_by_failover(run),
-            PlanKind::Switchover => run.plan.kind == PlanKind::Shift,
+            PlanKind::Switchover => matches!(run.plan.kind, PlanKind::Shift | PlanKind::Replication),
             PlanKind::TrafficSetup
             | PlanKind::TrafficRepair
+            | PlanKind::Replication
             | PlanKind::Shift
             | PlanKind::Rejoin
             | PlanKind::Reprotect
@@ -94,6 +96,7 @@ impl Service {
             PlanKind::Shift
             | PlanKind::TrafficSetup
             | PlanKind::TrafficRepair
+            | PlanKind::Replication
             | PlanKind::Rejoin
             | PlanKind::Reprotect => true,
             PlanKind::Switchover => self.is_writer_unchanged(run),
@@ -121,6 +124,7 @@ impl Service {
             PlanKind::Shift
             | PlanKind::TrafficSetup
             | PlanKind::TrafficRepair
+            | PlanKind::Replication
             | PlanKind::Rejoin
             | PlanKind::Reprotect => true,
             PlanKind::Fence | PlanKind::Procedure => false,

@@ -23,7 +23,7 @@ fn unresolved(cluster: &ClusterState) -> Vec<&LostWrites> {
     shop(cluster).unresolved_lost_writes().collect()
 }
 
-fn with_postgres() -> ClusterState {
+pub(super) fn with_postgres() -> ClusterState {
     let mut cluster = cluster();
     let server = |host: &str| PostgresInstance {
         host: host.to_owned(),

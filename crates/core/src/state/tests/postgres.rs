@@ -135,7 +135,8 @@ fn with_pools() -> ClusterState {
         ..pool(name).console()
     };
     let instances = [EAST, WEST].map(|name| (region(name), server(name))).into();
-    let kind = ResourceSpec::Postgresql(Postgresql { instances, pgbouncers: vec![pool(EAST), pool(WEST)] });
+    let kind =
+        ResourceSpec::Postgresql(Postgresql { synchronous: None, instances, pgbouncers: vec![pool(EAST), pool(WEST)] });
     let mut cluster = cluster();
     cluster.services.get_mut(&service("shop")).expect("the service").manifest.resources =
         vec![Resource { name: "db".to_owned(), kind }];
