@@ -39,6 +39,7 @@ mod connect;
 mod count;
 mod demote;
 mod diagnose;
+mod failback;
 mod fence;
 mod fence_record;
 mod fence_state;
@@ -273,7 +274,13 @@ impl PostgresProvider {
                 self.observe_quorum(job, instance, Some(region)).await
             }
             PostgresStep::ReleaseCommits { instance } => self.observe_quorum(job, instance, None).await,
-            PostgresStep::Rejoin { instance, source } => self.observe_rejoin(job, instance, source).await,
+            PostgresStep::Rejoin { instance, source } => {
+                let observed = self.observe_rejoin(job, instance, source).await?;
+                if job.is_dry_run() && matches!(observed, ResourceObservation::Ready { .. }) {
+                    return Ok(self.preview_failback(instance, source).await);
+                }
+                Ok(observed)
+            }
         }
     }
 
