@@ -5,6 +5,7 @@
 
 mod fence_stays;
 mod guard_at_effect;
+mod no_lost_commit;
 mod no_silent_outage;
 mod nothing_destroyed;
 mod one_writer;
@@ -25,7 +26,8 @@ use crate::setup::service_id;
 use crate::world::{Notification, World};
 
 /// Kinds of notifications that are about something else than clients or writers.
-const ROUTINE: [&str; 8] = [
+const ROUTINE: [&str; 9] = [
+    "not-synchronous",
     "not-ready",
     "standby-overdue",
     "switchover-missed",
@@ -109,6 +111,7 @@ impl Checkers {
 
     pub fn record_round(&mut self, round: &Round<'_>) {
         one_writer::record_round(round, &mut self.violations);
+        no_lost_commit::record_round(round, &mut self.violations);
         self.guard_at_effect.record_round(round);
         self.fence_stays.record_round(round, &mut self.violations);
         self.pools_follow.record_round(round, &mut self.violations);

@@ -132,6 +132,9 @@ const EXTENDED_LINES: [(&[&str], u64, &str); 13] = [
 /// From this seed on, every fourth that draws PostgreSQL has the `demote` fence, Patroni or PgBouncers.
 pub const FIRST_SEED_WITH_HOSTS: u64 = 2_011;
 
+/// From this seed on, every eighth that draws PostgreSQL asks for synchronous replication.
+pub const FIRST_SYNCHRONOUS_SEED: u64 = 2_017;
+
 const HOST_OPTIONS: [&[&str]; 6] = [
     &["demote"],
     &["demote", "pgbouncers"],
@@ -203,6 +206,12 @@ pub fn play(seed: u64, bug: Option<Bug>) -> SequenceResult {
         if setup.has_pools() {
             lines.extend([(1, "stop-pool {r}"), (2, "restart-pool {r}")]);
         }
+    }
+    if seed >= FIRST_SYNCHRONOUS_SEED && seed % 8 == 1 && setup.engine() == Some(Engine::Postgres) {
+        for option in ["synchronous", "demote", "no-migration", ["commits-wait", "no-commits-wait"][rng.below(2)]] {
+            setup = setup.with(option).expect("an option");
+        }
+        lines.extend([(3, "cut {a}"), (2, "cut {o}"), (2, "meshctl service reprotect orders")]);
     }
     let mut simulation = Simulation::new(setup, bug, false);
     let mut script = Script { setup, lines: Vec::new() };

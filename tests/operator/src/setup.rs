@@ -4,7 +4,9 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::fmt::{self, Write};
 
-use mesh_core::manifest::Manifest;
+use mesh_core::kinds::ResourceSpec;
+use mesh_core::kinds::postgres::{StandbyLoss, Synchronous};
+use mesh_core::manifest::{Manifest, Risk};
 use mesh_core::model::ids::{RegionId, ServiceId};
 
 pub const REGIONS: [&str; 3] = ["us-east-1", "us-west-2", "eu-central-1"];
@@ -25,7 +27,7 @@ pub const KINDS: [&str; 8] =
 /// How the name of `orders` is moved. The other services use the first.
 pub const ROUTINGS: [&str; 4] = ["route53-records", "route53-health", "rfc2136", "mesh-dns"];
 pub const MODES: [&str; 4] = ["off", "notify", "fence", "full"];
-pub const OPTIONS: [&str; 19] = [
+pub const OPTIONS: [&str; 21] = [
     "passive-standby",
     "three-regions",
     "two-agents",
@@ -45,6 +47,8 @@ pub const OPTIONS: [&str; 19] = [
     "demote",
     "patroni",
     "pgbouncers",
+    "synchronous",
+    "commits-wait",
 ];
 /// The number of [`OPTIONS`] that come before those about resources.
 pub const BASIC_OPTIONS: usize = 8;
@@ -94,6 +98,14 @@ impl Setup {
 
     pub const fn has_resources(self) -> bool {
         (self.options >> BASIC_OPTIONS) & ((1 << (RESOURCE_OPTIONS.len() + EXTENDED_OPTIONS.len())) - 1) != 0
+    }
+
+    /// Whether the option applies. A manifest may not combine it with these others.
+    pub fn is_synchronous(self) -> bool {
+        matches!(KINDS[self.kind], "postgres" | "postgres-lease")
+            && self.has("synchronous")
+            && self.has("demote")
+            && !["patroni", "migration", "cache", "events", "throttle"].iter().any(|option| self.has(option))
     }
 
     /// Whether each region has a PgBouncer.
@@ -163,6 +175,13 @@ impl Setup {
             PARSED.with_borrow_mut(|parsed| parsed.entry(yaml).or_insert_with_key(|yaml| parse(yaml)).clone())
         };
         manifest.policy.automatic = serde_json::from_value(MODES[self.mode].into()).expect("an automatic mode");
+        for resource in manifest.resources.iter_mut().filter(|_| service == ORDERS && self.is_synchronous()) {
+            let ResourceSpec::Postgresql(database) = &mut resource.kind else { continue };
+            let on_standby_loss = if self.has("commits-wait") { StandbyLoss::Wait } else { StandbyLoss::Continue };
+            database.synchronous = Some(Synchronous { on_standby_loss });
+            manifest.objectives.rpo = std::time::Duration::ZERO;
+            manifest.accepted_risks.insert(Risk::UnconfirmedCommits);
+        }
         manifest
     }
 

@@ -3,6 +3,7 @@
 mod database;
 mod global_cluster;
 mod resources;
+mod synchronous;
 mod writes;
 
 use mesh_core::model::ids::Token;
@@ -172,7 +173,10 @@ impl World {
     /// Whether a client in the region can write.
     pub fn is_writer(&self, region: usize) -> bool {
         let local = &self.regions[region];
-        local.link != Link::Lost && self.is_writable(region) && (local.has_lease || !self.setup.has_proxy())
+        local.link != Link::Lost
+            && self.is_writable(region)
+            && self.can_confirm(region)
+            && (local.has_lease || !self.setup.has_proxy())
     }
 
     /// Whether the region cannot answer clients, whichever region writes.
@@ -238,6 +242,9 @@ impl World {
     }
 
     pub fn write(&mut self, region: usize) {
+        if !self.can_confirm(region) {
+            return;
+        }
         let local = &mut self.regions[region];
         let database = local.database.exists.then_some(&mut local.database.writes);
         for store in database.into_iter().chain(&mut local.table) {
@@ -247,6 +254,7 @@ impl World {
                 self.acknowledged.insert(write);
             }
         }
+        self.confirm(region);
     }
 
     /// Removes the database of a region. Its replicas do not follow a later one of the same name.

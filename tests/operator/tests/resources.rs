@@ -1,7 +1,9 @@
 //! Sequences with a cache, capacity, an event source, a throttle, MSK, a global table, Patroni and PgBouncers.
 
 use mesh_operator::coverage::FEATURES;
-use mesh_operator::generate::{FIRST_EXTENDED_SEED, FIRST_SEED_WITH_HOSTS, FIRST_SEED_WITH_RESOURCES};
+use mesh_operator::generate::{
+    FIRST_EXTENDED_SEED, FIRST_SEED_WITH_HOSTS, FIRST_SEED_WITH_RESOURCES, FIRST_SYNCHRONOUS_SEED,
+};
 use mesh_operator::plant::Bug;
 use mesh_operator::script::Script;
 use mesh_operator::setup::{EXTENDED_OPTIONS, RESOURCE_OPTIONS};
@@ -85,6 +87,12 @@ fn a_pool_that_stays_paused_is_found_after_each_kind_of_fence() {
         let bug = if start.contains("kill") { Bug::PagesAreDropped } else { Bug::ResumeIsAssumed };
         assert_finds(&script, bug, "PoolsFollow");
     }
+}
+
+#[test]
+fn synchronous_replication_has_no_violation() {
+    let reports = Swarm::play((FIRST_SYNCHRONOUS_SEED..).step_by(8).take(400), None).reports(None);
+    assert!(reports.is_empty(), "{}", reports.join("\n"));
 }
 
 fn assert_covers(swarm: &Swarm, options: [&str; 4]) {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use mesh_core::controller::drift;
 use mesh_core::health::signal::{FenceState, RECORDS_PREFIX, Reading, Signal};
 use mesh_core::health::{Evidence, Observation, Observer};
 use mesh_core::model::ids::RegionId;
@@ -12,7 +13,7 @@ use mesh_core::state::Service;
 
 use crate::agent::Agent;
 use crate::providers::answers;
-use crate::setup::{FRONT, ORDERS, region_id, region_of, service_of};
+use crate::setup::{FRONT, ORDERS, region_id, region_in, region_of, service_of};
 use crate::simulation::Simulation;
 use crate::world::{DnsName, Gate, Membership, Resource, SECOND};
 
@@ -100,6 +101,17 @@ impl Simulation {
             report("items", Reading::ReplicaLag { lag }, world.now);
         }
         let database = &world.regions[region].database;
+        if agent.region == region && service.active == region_id(region) && database.accepts_writes() {
+            for step in drift::watched_replication(&service.manifest, &service.active) {
+                let state = match region_in(step.id.as_str()) {
+                    Some(standby) if database.waits_for != Some(standby) => FenceState::Unfenced,
+                    None if !world.can_confirm(region) => FenceState::Partial,
+                    _ => FenceState::Fenced,
+                };
+                let unfenced_for = Duration::from_millis(world.now - database.confirmed_at);
+                report(&drift::subject(&step), Reading::Fence { state, unfenced_for }, world.now);
+            }
+        }
         if index != FRONT && agent.region == region && database.source.is_some() && database.is_running() {
             let measured_at = if world.is_streaming(region) { world.now } else { database.caught_up_at };
             // The leader also keeps a measurement from before the outage.

@@ -61,6 +61,22 @@ pub fn observe(world: &World, job: &Job, step: &PostgresStep, accepted: bool) ->
             measured_loss_bytes: fenced(job).filter(|_| was_replica(job)).map(|_| 0),
             ..StepOutput::default()
         }),
+        PostgresStep::NameStandby { .. } if world.is_streaming(region) => done_if(true),
+        PostgresStep::NameStandby { .. } => blocked("the standby does not stream"),
+        PostgresStep::RequireStandby { .. } | PostgresStep::ReleaseCommits { .. }
+            if !local.accepts_writes() || local.token > job.token =>
+        {
+            blocked("the server has changed")
+        }
+        PostgresStep::RequireStandby { standby, .. } if !world.streams_from(server(standby), region) => {
+            pending("the standby does not stream")
+        }
+        PostgresStep::RequireStandby { standby, .. }
+            if local.token == job.token && world.regions[server(standby)].database.writes != local.writes =>
+        {
+            pending("the standby is behind")
+        }
+        PostgresStep::RequireStandby { .. } | PostgresStep::ReleaseCommits { .. } => done_if(local.token == job.token),
         PostgresStep::Checkpoint { .. } => done_if(accepted),
         PostgresStep::CheckHost { .. } | PostgresStep::Clients { .. } => done_if(true),
         _ => panic!("the model has no provider for {}", step.name()),
@@ -78,6 +94,14 @@ pub fn call(world: &mut World, job: &Job, step: &PostgresStep) {
         return;
     }
     let local = &mut world.regions[region].database;
+    if matches!(step, PostgresStep::RequireStandby { .. } | PostgresStep::ReleaseCommits { .. }) {
+        if local.token <= job.token {
+            local.waits_for =
+                if let PostgresStep::RequireStandby { standby, .. } = step { Some(server(standby)) } else { None };
+            local.token = job.token;
+        }
+        return;
+    }
     if matches!(step, PostgresStep::Promote { .. }) && local.source.is_some() {
         local.promote();
     }

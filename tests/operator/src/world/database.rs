@@ -26,6 +26,10 @@ pub struct Database {
     /// PostgreSQL: the token of the last fence, un-fence or promotion.
     pub token: Token,
     pub replication_paused: bool,
+    /// PostgreSQL: the region of the standby that must confirm each commit.
+    pub waits_for: Option<usize>,
+    /// When it could last confirm a commit.
+    pub confirmed_at: u64,
     /// When it last had every write of its source.
     pub caught_up_at: u64,
     pub writes: Writes,
