@@ -85,9 +85,9 @@ pub(super) fn due(
         true => raise(AlertKind::CommitsBlocked, format!("commits in {active} wait for a standby that confirms none")),
         false => stall.filter(|it| it.state == FenceState::Fenced).and_then(|_| resolve(AlertKind::CommitsBlocked)),
     };
-    let unprotected =
-        unprotected_text(cluster, service, evidence).and_then(|text| raise(AlertKind::NotSynchronous, text));
-    blocked.into_iter().chain(unprotected).collect()
+    let asynchronous =
+        asynchronous_text(cluster, service, evidence).and_then(|text| raise(AlertKind::NotSynchronous, text));
+    blocked.into_iter().chain(asynchronous).collect()
 }
 
 fn next_change(cluster: &ClusterState, service: &Service, evidence: &Evidence, is_stalled: bool) -> Option<Plan> {
@@ -124,7 +124,7 @@ fn next_change(cluster: &ClusterState, service: &Service, evidence: &Evidence, i
     plan(service, candidates.min_by_key(|to| manifest.rank(to)).or(release)?).ok()
 }
 
-fn unprotected_text(cluster: &ClusterState, service: &Service, evidence: &Evidence) -> Option<String> {
+fn asynchronous_text(cluster: &ClusterState, service: &Service, evidence: &Evidence) -> Option<String> {
     let others = runs(cluster, service).filter(|run| run.plan.kind != PlanKind::Replication);
     let changed_at = others.filter_map(|run| run.ended_at).fold(service.applied_at, Ord::max);
     if service.synchronous_standby.is_some() || evidence.now.since(changed_at) < ALERT_DELAY {

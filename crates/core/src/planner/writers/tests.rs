@@ -146,6 +146,10 @@ fn pooled(name: &str, pools: u16) -> Resource {
         drain_timeout: std::time::Duration::from_secs(5),
     };
     let instances = [EAST, WEST].map(|at| (region(at), instance(at))).into();
-    let kind = ResourceSpec::Postgresql(Postgresql { instances, pgbouncers: (1..=pools).map(pool).collect() });
+    let kind = ResourceSpec::Postgresql(Postgresql {
+        synchronous: None,
+        instances,
+        pgbouncers: (1..=pools).map(pool).collect(),
+    });
     Resource { name: name.to_owned(), kind }
 }
