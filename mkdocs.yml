@@ -69,6 +69,8 @@ nav:
       - reference/manifest.md
       - reference/rds.md
       - reference/postgresql.md
+      - reference/pgbouncer.md
+      - reference/patroni.md
       - reference/synchronous.md
       - reference/resources.md
       - reference/fences.md
