@@ -260,7 +260,8 @@ lose_region() {
   fails meshctl run watch "$run"
   for owner in ann bob; do meshctl run approve "$run" --key "$owner.key" --profile ".config/mesh/$owner.toml" --yes; done
   meshctl run watch "$run"
-  systemctl start "$(unit east)" mesh-agent east-a
+  systemctl start "$(unit east)"
+  systemctl start mesh-agent east-a
   eventually has_agents 3
   meshctl service reprotect orders --yes
   local copy=("$data"/east.before-rejoin-t*)
@@ -318,6 +319,16 @@ for fault in lose_server lose_region; do
   [ "$servers" = "$(postmaster east) $(postmaster west) $(echo /dev/shm/PostgreSQL.*)" ]
   passed "both servers survive an update of their agents"
 done
+
+# A stopped WAL sender blocks the fast shutdown, and with it the unit's stop job.
+kill -STOP "$(sql east 'SELECT pid FROM pg_stat_replication')"
+meshctl failover orders --to west --yes
+systemctl stop "$(unit east)"
+rm -r "$data"/east/base/*
+as_postgres touch "$data/east.mesh/rewinding"
+meshctl service reprotect orders --yes
+check_roles west east
+passed "a server whose shutdown hangs is fenced, and a base backup replaces a half-rewound directory"
 touch stop
 wait
 [ "$(journalctl | grep -c panicked)" = 0 ]

@@ -38,7 +38,13 @@ done
 as postgres sed -i 's#/etc/mesh/#/etc/mesh-agent/#g' "$new/agent.toml"
 
 rule=$rules/50-mesh-agent-postgresql.rules
-if has_template; then install -m 644 mesh-agent-postgresql.rules "$rule"; else rm -f "$rule"; fi
+if has_template; then
+  # polkitd reads a rule as soon as it appears, and `install` makes it readable only afterwards.
+  install -m 644 mesh-agent-postgresql.rules "$rule.new"
+  mv "$rule.new" "$rule"
+else
+  rm -f "$rule"
+fi
 install -D -m 644 mesh-agent-postgresql.conf "$root/etc/systemd/system/mesh-agent.service.d/10-postgresql.conf"
 for name in $names; do
   coordinator | entries | grep -qxF "$name" || rm -rf "${old:?}/$name"
