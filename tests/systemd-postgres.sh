@@ -8,8 +8,8 @@ if [ "$(cat /run/systemd/container 2>/dev/null)" != mesh ]; then
   done
   exec "$(dirname "$0")/systemd-boot.sh" tests/systemd-postgres.sh
 fi
-trap 'echo "failed at line $LINENO: $BASH_COMMAND"' ERR
-trap 'cp /var/log/postgresql/*.log /var/log/' EXIT
+trap 'echo "failed at line $LINENO: $BASH_COMMAND" >&2' ERR
+trap 'touch /root/stop; cp /var/log/postgresql/*.log /var/log/; systemctl kill --signal KILL "postgresql@*" || true' EXIT
 bin=$(dirname "$(printf '%s\n' /usr/lib/postgresql/*/bin/initdb | sort -V | tail -n 1)")
 version=$(basename "$(dirname "$bin")")
 export HOME=/root NO_COLOR=1 PATH=$bin:$PATH:/mnt/programs PGHOST=localhost PGUSER=mesh PGPASSWORD=secret PGDATABASE=postgres
@@ -270,7 +270,7 @@ lose_region() {
   psql -XAtq -p 5434 -c 'TABLE written' | sort | comm -23 - <(sql west 'TABLE written' | sort) >retained
   as_postgres pg_ctl stop -D "${copy[0]}"
   [ -s retained ]
-  [ "$(journalctl | grep -c 'rebuilt from a base backup')" = 0 ]
+  fails grep 'rebuilt from a base backup' <(journalctl)
   passed "pg_rewind works in the sandbox, and the retained copy has the $(wc -l <retained) rows that west lacks"
 }
 
@@ -331,5 +331,5 @@ check_roles west east
 passed "a server whose shutdown hangs is fenced, and a base backup replaces a half-rewound directory"
 touch stop
 wait
-[ "$(journalctl | grep -c panicked)" = 0 ]
+fails grep panicked <(journalctl)
 echo "all passed"
