@@ -323,6 +323,8 @@ done
 # A stopped WAL sender blocks the fast shutdown, and with it the unit's stop job.
 kill -STOP "$(sql east 'SELECT pid FROM pg_stat_replication')"
 meshctl failover orders --to west --yes
+# Stopping a unit that is still starting skips its ExecStop, and can hang.
+eventually systemctl is-active --quiet "$(unit east)"
 systemctl stop "$(unit east)"
 rm -r "$data"/east/base/*
 as_postgres touch "$data/east.mesh/rewinding"
