@@ -168,6 +168,7 @@ impl PostgresProvider {
             }
         }
         check_current(&host, job)?;
+        config::clear_recovery_target(&host.directory).map_err(not_applied)?;
         config::edit(&host.directory, is_override, &OVERRIDES).map_err(not_applied)?;
         let signal = format!("{FENCE_MARK}{}\n", json!(job.token));
         files::replace(&host.directory.join(STANDBY_SIGNAL), signal)

@@ -9,6 +9,15 @@ pub(crate) const AUTO_CONF: &str = "postgresql.auto.conf";
 pub(crate) const STANDBY_SIGNAL: &str = "standby.signal";
 /// More files than any configuration includes. This bound ends a cycle.
 const FILES_MAX: usize = 256;
+/// The settings that end a recovery early, with their defaults.
+const RECOVERY_TARGETS: [(&str, &str); 6] = [
+    ("recovery_target", ""),
+    ("recovery_target_lsn", ""),
+    ("recovery_target_name", ""),
+    ("recovery_target_time", ""),
+    ("recovery_target_xid", ""),
+    ("recovery_target_timeline", "latest"),
+];
 
 /// The command line of the server's last start, from `postmaster.opts`.
 #[derive(Debug, PartialEq, Eq)]
@@ -142,9 +151,32 @@ pub(crate) fn edit(
     files::replace(&path, kept.map(|line| format!("{line}\n")).chain(added).collect::<String>())
 }
 
+/// A primary ignores the target that a point-in-time restore has left. As a standby it would stop there, or promote itself.
+pub(crate) fn clear_recovery_target(directory: &Path) -> Result<(), String> {
+    let config = ServerConfig::read(directory);
+    let mut defaults = RECOVERY_TARGETS.to_vec();
+    defaults.retain(|(name, default)| config.value(name).is_some_and(|value| value != *default));
+    if defaults.is_empty() {
+        return Ok(());
+    }
+    edit(directory, |name, _| defaults.iter().any(|(other, _)| *other == name), &defaults)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_target_of_an_earlier_restore_is_overridden_once() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let path = directory.path();
+        fs::write(path.join("postgresql.conf"), "recovery_target_time = '2020-01-01'").expect("a file");
+        fs::write(path.join(AUTO_CONF), "recovery_target_timeline = 'current'").expect("a file");
+        clear_recovery_target(path).expect("written");
+        clear_recovery_target(path).expect("written");
+        let written = fs::read_to_string(path.join(AUTO_CONF)).expect("a file");
+        assert_eq!(written, "recovery_target_timeline = 'latest'\nrecovery_target_time = ''\n");
+    }
 
     #[test]
     fn a_restart_keeps_the_options_but_not_a_relative_directory() {

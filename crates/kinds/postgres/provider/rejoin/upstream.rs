@@ -27,6 +27,7 @@ impl Upstream {
                 || is_override(name, value)
                 || (name, value) == ("default_transaction_read_only", "on")
         };
+        config::clear_recovery_target(directory)?;
         let signal = directory.join(STANDBY_SIGNAL);
         // At every moment, the server has either a fence or an upstream.
         if !signal.exists() {
