@@ -86,8 +86,14 @@ impl PostgresProvider {
     ) -> Result<Option<ResourceObservation>, ConnectError> {
         Ok(match self.state_if_up(instance).await? {
             Some(state) if !state.has_fence_mark => None,
+            None if self.runs_as_primary(instance).await => Some(pending("the server runs, and does not answer yet")),
             state => Some(self.observe_restart(job, instance, state.is_some()).await),
         })
+    }
+
+    async fn runs_as_primary(&self, instance: &PostgresInstance) -> bool {
+        let Ok(host) = self.restartable_host(instance, false).await else { return false };
+        Signal::read(&host) == Signal::Absent && host.is_running().await
     }
 
     async fn observe_restart(&self, job: &Job, instance: &PostgresInstance, is_up: bool) -> ResourceObservation {
@@ -185,8 +191,12 @@ impl PostgresProvider {
         let host = Host::new(&self.config, instance).map_err(not_applied)?;
         let lock = host.lock().map_err(not_applied)?;
         check_current(&host, job)?;
-        // If the fence has failed before its restart, the server still serves.
-        let is_primary = matches!(self.state_if_up(instance).await, Ok(Some(state)) if !state.in_recovery);
+        // If the fence has failed before its restart, the server still serves, even if it is too busy to answer.
+        let is_primary = match Signal::read(&host) {
+            Signal::Absent => host.is_running().await,
+            Signal::Fence(_) => matches!(self.state_if_up(instance).await, Ok(Some(state)) if !state.in_recovery),
+            Signal::Replica => return Err(not_applied("the server has become a replica")),
+        };
         if !is_primary {
             host.stop(READ_TIMEOUT).await.map_err(not_applied)?;
         }
