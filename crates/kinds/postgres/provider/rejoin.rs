@@ -113,8 +113,8 @@ impl PostgresProvider {
         let host = Host::new(&self.config, instance)?;
         match is_up {
             true => host.check_identity(&*self.sessions.open(instance).await?).await?,
-            // A directory with a database is identified by its control file.
-            false if host.directory.join("PG_VERSION").exists() => {}
+            // A directory with a database is identified by its control file. A running server may be another replica.
+            false if host.directory.join("PG_VERSION").exists() && !host.is_running().await => {}
             false => self.check_local(&instance.host).await?,
         }
         Ok(host)

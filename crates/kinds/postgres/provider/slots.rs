@@ -29,13 +29,21 @@ pub(super) fn drop_idle_sql(condition: &str) -> String {
     )
 }
 
-/// Provides a slot on the source for a server that rejoins, and returns its name: `preferred`, unless that is in use.
-pub(super) async fn provide(source: &Session, region: &RegionId, preferred: Option<&str>) -> Result<String, String> {
+/// Provides a slot on the source for a server that rejoins, and returns its name: `preferred`, unless another client
+/// uses that. `own_sender`: the server's application name, if it streams already.
+pub(super) async fn provide(
+    source: &Session,
+    region: &RegionId,
+    preferred: Option<&str>,
+    own_sender: Option<&str>,
+) -> Result<String, String> {
     let mut name = reserved_for(region);
     if let Some(preferred) = preferred {
         let in_use = format!(
-            "SELECT count(*) FROM pg_replication_slots WHERE slot_name = {} AND (active OR slot_type <> 'physical')",
-            literal(preferred)
+            "SELECT count(*) FROM pg_replication_slots LEFT JOIN pg_stat_replication ON pid = active_pid \
+             WHERE slot_name = {} AND (slot_type <> 'physical' OR active AND (application_name = {}) IS NOT TRUE)",
+            literal(preferred),
+            own_sender.map_or_else(|| "NULL".to_owned(), literal)
         );
         if source.value(&in_use).await? == "0" {
             preferred.clone_into(&mut name);

@@ -51,7 +51,9 @@ impl Rebuild {
             return host_files::discard(&self.host).map(|()| "nothing to do");
         }
         host_files::recover(&self.host)?;
-        let (upstream, mut end) = (self.upstream(&session).await?, None);
+        self.keep_in_recovery()?;
+        let is_streaming = local.as_ref().is_some_and(|local| local.streaming);
+        let (upstream, mut end) = (self.upstream(&session, is_streaming).await?, None);
         if let Some(state) = local {
             let local = self.replication.sessions.open(&self.replication.instance).await?;
             let last = demote::final_state(&local).await?;
@@ -74,20 +76,23 @@ impl Rebuild {
             // Without the slot, the result is a base backup.
             drop(local.value(&slots::create_sql(slots::REWIND)).await);
         }
+        // A failover may have preempted this run, and promoted the server.
+        self.control(&source).await?;
         self.host.stop(STOP_PATIENCE).await?;
         self.retain_and_rebuild(&source, &upstream, end).await
     }
 
     /// The server keeps the names that it had as a standby, since the source's settings may refer to them.
-    async fn upstream(&self, source: &Session) -> Result<Upstream, String> {
+    async fn upstream(&self, source: &Session, is_streaming: bool) -> Result<Upstream, String> {
         let (config, Replication { sessions, region, .. }) =
             (ServerConfig::read(&self.host.directory), &self.replication);
         let former_default = config.value("primary_conninfo").map(|_| "walreceiver");
         let application_name = config.application_name().or(config.value("cluster_name")).or(former_default);
+        let own_sender = application_name.filter(|_| is_streaming);
         Ok(Upstream {
             conninfo: upstream::conninfo(sessions, &self.host, &self.replication.source).await?,
             application_name: application_name.unwrap_or(region.as_str()).to_owned(),
-            slot: slots::provide(source, region, config.value("primary_slot_name")).await?,
+            slot: slots::provide(source, region, config.value("primary_slot_name"), own_sender).await?,
         })
     }
 
@@ -174,13 +179,22 @@ impl Rebuild {
             command.arg("--config-file").arg(config_file);
         }
         files::replace(&self.host.rewind_marker(), "")?;
-        run(&mut command).await?;
+        let rewound = run(&mut command).await;
+        self.keep_in_recovery()?;
+        rewound?;
         host_files::restore(&self.host, directory)?;
         upstream.configure(directory)?;
         // pg_rewind leaves the slots if it has nothing to rewind. They would retain WAL for ever.
         let slots =
             std::fs::read_dir(directory.join("pg_replslot")).map_err(|error| files::describe(directory, &error))?;
         slots.flatten().try_for_each(|slot| files::remove(&slot.path()))
+    }
+
+    /// An interrupted pg_rewind may have removed the fence, and a reboot would then start a second primary.
+    fn keep_in_recovery(&self) -> Result<(), String> {
+        let signal = self.host.directory.join(STANDBY_SIGNAL);
+        let is_half_rewound = self.host.rewind_marker().exists() && self.host.directory.join("PG_VERSION").exists();
+        if is_half_rewound && !signal.exists() { files::replace(&signal, "") } else { Ok(()) }
     }
 
     /// The directory is replaced only by a complete backup.
