@@ -239,6 +239,15 @@ impl PostgresProvider {
             PostgresStep::Promote { instance, .. } => {
                 let session = self.sessions.open(instance).await?;
                 let state = ServerState::read(&session).await?;
+                // Since the catch-up, Patroni may have elected a leader that is behind.
+                if cluster_role == Some(ClusterRole::Standby)
+                    && state.in_recovery
+                    && step_output::<serde_json::Value>(job, "postgres-await-caught-up").is_some()
+                    && let Some(fence) = step_output::<FenceOutput>(job, PostgresStep::FENCE)
+                    && state.position() < Some(fence.last_lsn)
+                {
+                    return Ok(caught_up::observe(&state, None, Some(&fence)));
+                }
                 let promotion = if state.in_recovery { None } else { Some(PromotionInfo::read(&session).await?) };
                 let observed = promote::PromotionState {
                     commits_hang: promotion
