@@ -249,14 +249,22 @@ impl PostgresProvider {
                     return Ok(caught_up::observe(&state, None, Some(&fence)));
                 }
                 let promotion = if state.in_recovery { None } else { Some(PromotionInfo::read(&session).await?) };
+                let preflight: Option<PreflightOutput> = step_output(job, PostgresStep::CHECK_REPLICA);
+                let switch_point = match preflight
+                    .as_ref()
+                    .filter(|it| it.in_recovery && state.timeline > it.timeline.saturating_add(1))
+                {
+                    Some(preflight) => rejoin::divergence::fork(&session, &state, preflight.timeline).await,
+                    None => state::timeline_switch_point(&session, &state).await?,
+                };
                 let observed = promote::PromotionState {
                     commits_hang: promotion
                         .and_then(|promotion| promotion.commits_would_hang())
                         .map(|problem| problem.to_string()),
                     cluster_role,
                     record: fence_record::read(&session, &state).await?,
-                    switch_point: state::timeline_switch_point(&session, &state).await?,
-                    preflight: step_output(job, PostgresStep::CHECK_REPLICA),
+                    switch_point,
+                    preflight,
                     fence: step_output(job, PostgresStep::FENCE),
                     positions: self.positions.history_of(instance),
                     state,

@@ -147,9 +147,12 @@ impl PatroniCluster {
                 Some(_) => satisfied(&json!({ "in_recovery": true })),
                 None => pending("a member of the standby cluster is not in recovery, or is replaying"),
             },
-            ClusterRole::Fenced => match self.most_advanced().await {
-                Ok(Some((_, state))) => observe_position(Some(&state)),
-                Ok(None) => pending("Patroni is demoting the cluster"),
+            ClusterRole::Fenced => match self.final_states().await.map(Option::<Vec<ServerState>>::from_iter) {
+                // During an election all members are in recovery, too. Only the new setting shows that Patroni has seen the fence.
+                Ok(Some(states)) if states.iter().any(ServerState::is_demoted) => {
+                    observe_position(states.iter().max_by_key(|state| (state.received_timeline, state.replay_lsn)))
+                }
+                Ok(_) => pending("Patroni is demoting the cluster"),
                 Err(error) => pending(format!("a member is not proven to be in recovery: {}", error.text())),
             },
         })

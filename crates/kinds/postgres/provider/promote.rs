@@ -60,7 +60,7 @@ pub(super) fn observe(observed: &PromotionState, token: Token, accepted: bool) -
     if state.in_recovery {
         return observe_in_recovery(state, preflight, accepted);
     }
-    if let Some(reason) = unexpected_promotion(state, *switch_point, preflight, fence.as_ref()) {
+    if let Some(reason) = unexpected_promotion(observed, preflight) {
         return ResourceObservation::blocked(reason);
     }
     let is_writable = match cluster_role {
@@ -120,14 +120,11 @@ fn observe_in_recovery(state: &ServerState, preflight: &PreflightOutput, accepte
 }
 
 /// Returns a reason if this run cannot have made the promotion, or if the server lacks writes of the fenced primary.
-fn unexpected_promotion(
-    state: &ServerState,
-    switch_point: Option<u64>,
-    preflight: &PreflightOutput,
-    fence: Option<&FenceOutput>,
-) -> Option<String> {
+fn unexpected_promotion(observed: &PromotionState, preflight: &PreflightOutput) -> Option<String> {
+    let (state, switch_point, fence) = (&observed.state, observed.switch_point, observed.fence.as_ref());
     let expected = if preflight.in_recovery { preflight.timeline.saturating_add(1) } else { preflight.timeline };
-    if state.timeline != expected {
+    // Patroni may have replaced the leader since.
+    if state.timeline < expected || (state.timeline > expected && observed.cluster_role.is_none()) {
         return Some(format!(
             "the server is on timeline {}, and a promotion from {} leads to {expected}: somebody else promoted it",
             state.timeline, preflight.timeline

@@ -26,7 +26,7 @@ use super::{PostgresProvider, format_lsn, slots, synchronous};
 mod cluster;
 mod control;
 mod copies;
-mod divergence;
+pub(super) mod divergence;
 mod host_files;
 mod rebuild;
 mod upstream;

@@ -400,6 +400,11 @@ fn only_the_timeline_of_the_preflight_check_is_promoted() {
     assert_eq!(outcome(hangs, true), "pending", "done means that an ordinary commit returns");
     assert_eq!(outcome(observed(ServerState { timeline: 5, ..primary() }, None), false), "blocked", "promoted twice");
     assert_eq!(outcome(observed(primary(), None), false), "blocked", "a primary on the old timeline is no promotion");
+    let by_patroni = promote::PromotionState {
+        cluster_role: Some(super::patroni::ClusterRole::Primary),
+        ..observed(ServerState { timeline: 5, ..primary() }, None)
+    };
+    assert_eq!(outcome(by_patroni, true), "satisfied", "a failover within the cluster");
     let lacking = promote::PromotionState { switch_point: Some(499), ..observed(promoted(), None) };
     assert!(reason(&promote::observe(&lacking, token(7), false)).contains("somebody promoted"));
     let other = ServerState { system_identifier: "8".to_owned(), ..replica() };

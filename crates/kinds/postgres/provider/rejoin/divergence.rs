@@ -145,7 +145,7 @@ fn wal_digest_sql(position: u64) -> String {
 }
 
 /// Where the source's history left `timeline`.
-pub(super) async fn fork(session: &Session, source: &ServerState, timeline: u32) -> Option<u64> {
+pub(in crate::postgres::provider) async fn fork(session: &Session, source: &ServerState, timeline: u32) -> Option<u64> {
     fork_point(&history(session, source.timeline).await?, timeline)
 }
 
