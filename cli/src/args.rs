@@ -81,7 +81,7 @@ pub enum Command {
         #[arg(long, value_name = "REGION")]
         to: Option<RegionId>,
     },
-    /// List, watch, pause, retry, abort or approve runs.
+    /// Watch, retry, abort or approve a run: one failover or other move.
     ///
     /// A run is one execution of a plan, such as a failover or a procedure.
     #[command(subcommand)]

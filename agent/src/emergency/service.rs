@@ -159,7 +159,7 @@ impl Rpc for EmergencyService {
 }
 
 impl Emergency {
-    /// The status of the order, if this agent is conducting it. `again`: a person has just submitted it.
+    /// The status of the order, if this agent is conducting it. `retry`: a person has just submitted it.
     fn active_order_status(
         &self,
         service: &ServiceId,

@@ -121,7 +121,7 @@ impl ZoneTable {
         self.names.values().map(|answers| &answers.served).collect()
     }
 
-    /// `draw` is a random number that chooses among weighted record sets. `may_route_to` returns whether clients may be
+    /// `sample` is a random number that chooses among weighted record sets. `may_route_to` returns whether clients may be
     /// directed to a writer, as far as this agent knows.
     pub fn reply(
         &self,

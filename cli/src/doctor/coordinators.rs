@@ -10,7 +10,7 @@ use mesh_view::text;
 use crate::exit::Exit;
 use crate::failure::Failure;
 
-/// A larger clock difference puts wrong times into the audit. The wait for late calls has a margin of five minutes.
+/// A larger clock difference puts wrong times into the audit. The wait for in-flight AWS requests allows five minutes.
 const SKEW_WARNING: Duration = Duration::from_secs(2);
 const SKEW_MAX: Duration = Duration::from_secs(60);
 /// A member that has not responded to the leader for this long counts as down.
@@ -46,7 +46,7 @@ fn check_coordinator(coordinator: &CoordinatorStatus) -> Vec<Diagnostic> {
             vec![Diagnostic::problem(subject, text, remediation)]
         }
         Ok(status) => {
-            let node = format!("node {} answers, state {}", status.answered_by, status.applied_index);
+            let node = format!("node {} answers, applied Raft index {}", status.answered_by, status.applied_index);
             let checks = [
                 check_clock(&subject, coordinator, status),
                 check_certificate(&subject, status),

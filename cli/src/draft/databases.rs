@@ -25,7 +25,7 @@ pub struct DatabasePair<'a> {
 }
 
 impl<'a> Databases<'a> {
-    /// `declared`: entries that move DB clusters, so that their instances need no entry.
+    /// `resources`: entries that move DB clusters, so that their instances need no entry.
     pub fn from_scope(scope: &DraftScope<'a>, resources: &MatchedResources<'_>) -> Self {
         let (mut result, mut candidates) = (Self::default(), Vec::new());
         for database in scope.in_primary.databases.items() {

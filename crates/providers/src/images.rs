@@ -11,7 +11,7 @@ pub fn regions<'a>(images: impl Iterator<Item = &'a str>) -> BTreeSet<String> {
     images.filter_map(ecr::region_of).map(str::to_owned).collect()
 }
 
-/// Warns about images from other regions. `of` lists the workloads in `here`, each with the regions of its images.
+/// Warns about images from other regions. `workloads` lists the workloads in `local_region`, each with the regions of its images.
 pub fn cross_region_warnings<'a>(
     workloads: impl Iterator<Item = (&'a str, &'a BTreeSet<String>)>,
     local_region: &RegionId,

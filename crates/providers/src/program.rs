@@ -197,7 +197,7 @@ impl Programs {
     }
 }
 
-/// The environment that makes a program reach AWS as the agent does, and never prompt. `own` is that of the agent.
+/// The environment that makes a program reach AWS as the agent does, and never prompt. `inherited` is that of the agent.
 fn environment(
     inherited: impl Iterator<Item = (OsString, OsString)>,
     region: &RegionId,

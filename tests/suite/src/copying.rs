@@ -32,7 +32,7 @@ pub struct CopyHarness {
 }
 
 impl CopyHarness {
-    /// A table of that name and a bucket in each of two regions. `more` replaces settings of the double.
+    /// A table of that name and a bucket in each of two regions. `overrides` replaces settings of the double.
     pub async fn create(capacity: Option<(i64, i64)>, overrides: &Value) -> Self {
         let mut settings = json!({ "dynamodb_item_count_ms": 3_600_000, "log_items": false });
         settings.as_object_mut().expect("an object").extend(overrides.as_object().expect("an object").clone());

@@ -137,7 +137,7 @@ pub fn plan(state: &LastKnownState, to: &RegionId, now: Timestamp) -> Result<Pla
     Ok(plan)
 }
 
-/// Checks that an agent with this knowledge may carry out the order. `begun`: it has already started the order, and
+/// Checks that an agent with this knowledge may carry out the order. `started`: it has already started the order, and
 /// knows its generation from that.
 pub fn check(
     state: &LastKnownState,
@@ -187,7 +187,7 @@ pub fn check_current(state: &LastKnownState, plan: &Plan, started: bool) -> Resu
     Ok(())
 }
 
-/// Checks that each region which the plan does not fence has an agent in `answering`, or is given up. The agents that answer
+/// Checks that each region which the plan does not fence has an agent in `reachable`, or is given up. The agents that answer
 /// may all have missed a move to a silent region.
 pub fn check_third_regions(
     manifest: &Manifest,
@@ -321,7 +321,7 @@ fn service<'f>(cluster: &'f ClusterState, state: &LastKnownState) -> Result<&'f 
     cluster.services.get(id).ok_or_else(|| EmergencyError::Invalid(format!("this agent does not know {id}")))
 }
 
-/// A mesh that has this service alone, `before` the generation of the run.
+/// A mesh that has this service alone. `generation` is the one before the run.
 fn standalone_state(
     mesh: &str,
     state: &LastKnownState,

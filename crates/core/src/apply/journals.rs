@@ -23,7 +23,7 @@ impl ClusterState {
     }
 
     /// Refuses an agent whose data directory was used in another mesh: its generations and promises mean nothing here.
-    /// `used_in` is the [`ClusterState::instance`] that the directory records.
+    /// `origin` is the [`ClusterState::instance`] that the directory records.
     pub fn check_origin(
         &self,
         agent: &AgentId,

@@ -11,8 +11,8 @@ use crate::state::spent::SpentApprovals;
 use crate::state::{ClusterState, Command, ErasedHistory, Reply};
 
 /// The intents and grants that become due through `command`, directly or indirectly, in the order in which they must be
-/// applied. This is only a prediction: each is checked again when it is applied. `flying`: earlier proposals about the
-/// same service that may not be applied yet. `bars`: whether the leader holds a command back in a given state.
+/// applied. This is only a prediction: each is checked again when it is applied. `in_flight`: earlier proposals about the
+/// same service that may not be applied yet. `is_blocked`: whether the leader holds a command back in a given state.
 pub fn due_after(
     cluster: &ClusterState,
     view: &LeaderView,

@@ -171,7 +171,7 @@ pub enum Ownership {
     Other,
 }
 
-/// `named`: resources that a person has named as the service's. A tag that names the owner counts for more than a name,
+/// `explicit`: resources that a person has named as the service's. A tag that names the owner counts for more than a name,
 /// and other tags never prove anything: `team: shop` keeps the databases of several services.
 pub fn ownership(service: &str, explicit: &BTreeSet<String>, name: &str, tags: &BTreeMap<String, String>) -> Ownership {
     if explicit.contains(name) {

@@ -55,7 +55,7 @@ impl Preset {
         }
     }
 
-    /// `given` returns whether the file has a key, by its path as [`crate::manifest::problems::Problem`] has it.
+    /// `is_set` returns whether the file has a key, by its path as [`crate::manifest::problems::Problem`] has it.
     pub fn apply_defaults(self, manifest: &mut Manifest, is_set: impl Fn(&str) -> bool) {
         match self {
             Self::Standard => return,

@@ -68,7 +68,7 @@ fn balancers(manifest: &Manifest, record: &TrafficRecord, name: &str) -> BTreeMa
     hosts.filter_map(|host| Some((host.clone(), RegionId::new(elb::region_of(host)?).ok()?))).collect()
 }
 
-/// `counted`: requests of the same minutes at each destination.
+/// `request_counts`: requests of the same minutes at each destination.
 pub fn evaluate(record: &str, shares: &Shares, request_counts: &BTreeMap<String, f64>) -> Diagnostic {
     let subject = format!("traffic {record}");
     // The sum of no values is -0.

@@ -182,7 +182,7 @@ fn requester_failure(failing: &CheckResult<'_>, target: &RegionId) -> RegionHeal
     }
 }
 
-/// The health status when a non-critical check fails. `alone`: no other check passes.
+/// The health status when a non-critical check fails. `all_fail`: no other check passes.
 fn partial_failure(failing: &CheckResult<'_>, all_fail: bool, target: &RegionId) -> RegionHealth {
     let mut health = health_from_check(
         failing,

@@ -22,7 +22,7 @@ impl Builder<'_> {
         Ok(preflight.iter().cloned().chain(added).collect())
     }
 
-    /// The waits before the old writer is fenced. `nth` distinguishes a second wait from the first.
+    /// The waits before the old writer is fenced. `prefix` distinguishes a second wait from the first.
     pub(super) fn await_resource_lag(
         &mut self,
         after: &BTreeSet<StepId>,

@@ -135,7 +135,7 @@ pub fn advice(
 }
 
 impl Builder<'_> {
-    /// Writers are not stopped for a replica that is hours behind. `nth` distinguishes a second check from the first.
+    /// Writers are not stopped for a replica that is hours behind. `prefix` distinguishes a second check from the first.
     fn await_low_lag(&mut self, after: &BTreeSet<StepId>, prefix: &str) -> Result<BTreeSet<StepId>, PlanError> {
         let timeout = self.manifest.policy.catch_up_timeout;
         let mut caught_up = after.clone();

@@ -96,7 +96,7 @@ pub(super) fn check_still_replica(observed: &Instance) -> ResourceObservation {
     }
 }
 
-/// `standalone_ok`: the target never had write authority, so it may have been promoted by hand. `former`: what it replicated
+/// `standalone_ok`: the target never had write authority, so it may have been promoted by hand. `former_source`: what it replicated
 /// from, as far as this agent saw it.
 pub(super) fn observe(
     observed: &Instance,

@@ -11,7 +11,7 @@ use super::client::{Event, Instance};
 use super::reboot::is_reboot_event;
 use super::{Availability, availability, blocked_as_stuck, pending_transition, ready};
 
-/// `known` holds the events that RDS listed for the instance right after it was seen with these groups.
+/// `known_events` holds the events that RDS listed for the instance right after it was seen with these groups.
 pub(super) fn observe(
     instance: &Instance,
     desired: &BTreeSet<String>,

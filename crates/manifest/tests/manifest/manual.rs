@@ -61,7 +61,7 @@ impl Tables<'_> {
         out
     }
 
-    /// `above`: of the key in its table. A record that several keys have is shown below the first of them.
+    /// `prefix`: of the key in its table. A record that several keys have is shown below the first of them.
     fn rows(&self, record: Schema, path: &str, prefix: &str, rendered: &mut RenderedRecords, out: &mut String) {
         for field in &record.fields() {
             let (path, name) = (joined(path, field.key), joined(prefix, field.key));

@@ -29,7 +29,7 @@ impl Deadline {
         self.timeout.as_millis()
     }
 
-    /// Runs `step` until the deadline. `late` builds the timeout error, because the step in progress decides who is at
+    /// Runs `step` until the deadline. `timeout_error` builds the timeout error, because the step in progress decides who is at
     /// fault.
     pub(crate) async fn run<T, E>(
         &self,

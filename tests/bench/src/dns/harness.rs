@@ -32,7 +32,7 @@ pub struct DnsHarness {
 }
 
 impl DnsHarness {
-    /// `added`: keys and tables for the configuration of an agent, by the mesh's directory and the agent's number.
+    /// `extra_config`: keys and tables for the configuration of an agent, by the mesh's directory and the agent's number.
     pub async fn start(
         env: &BenchEnv,
         extra_config: impl Fn(&Path, usize) -> (String, String),

@@ -25,7 +25,7 @@ pub enum DesignationStatus {
     Waiting { until: Option<MonotonicTime>, missing: Vec<(RegionId, String)> },
 }
 
-/// `longest`: the longest possible duration of a lease that somebody else granted.
+/// `longest_lease`: the longest possible duration of a lease that somebody else granted.
 pub fn designation_status(
     service: &Service,
     agents: &BTreeMap<AgentId, AgentRecord>,
