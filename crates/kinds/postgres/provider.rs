@@ -67,6 +67,7 @@ mod tls;
 mod unanswered;
 mod unfence;
 mod unfenced_writers;
+mod wal_digest;
 
 use connect::{ConnectError, OBSERVER_SESSION_NAME, SessionPool};
 use demote::not_applied;
@@ -170,7 +171,7 @@ impl ResourceProvider for PostgresProvider {
         if let PostgresStep::RequireStandby { instance, region, .. } = step {
             return self.read_quorum(instance, Some(region)).await.map(Some).map_err(ReadError::Unreadable);
         }
-        if let PostgresStep::ReleaseCommits { instance } = step {
+        if let PostgresStep::ReleaseCommits { instance, .. } = step {
             return self.read_quorum(instance, None).await.map(Some).map_err(ReadError::Unreadable);
         }
         let PostgresStep::Fence { instance, .. } = step else { return Ok(None) };
@@ -203,6 +204,9 @@ impl PostgresProvider {
                 Ok(blocked(problem))
             }
             PostgresStep::CheckReplica { instance, source, promoted_ok, peers } => {
+                if let Some(refusal) = self.lost_wal(instance).await?.filter(|_| !job.retried_by_person) {
+                    return Ok(refusal);
+                }
                 Ok(check_replica::observe(&self.target_state(job, instance, source, peers).await?, *promoted_ok))
             }
             PostgresStep::CheckHost { instance } => match cluster {
@@ -216,8 +220,14 @@ impl PostgresProvider {
             }),
             PostgresStep::Pool { pool, action } => self.observe_pool(job, pool, action, accepted.is_some()).await,
             PostgresStep::Fence { instance, replica_ok } => match cluster {
-                Some(cluster) => cluster.observe_fence(*replica_ok, accepted.is_some()).await,
-                None => Ok(clients::with_terminated(self.observe_fence(job, instance, *replica_ok).await?, accepted)),
+                Some(cluster) => Ok(self
+                    .with_wal_digest(instance, cluster.observe_fence(*replica_ok, accepted.is_some()).await?)
+                    .await),
+                None => {
+                    let observed =
+                        clients::with_terminated(self.observe_fence(job, instance, *replica_ok).await?, accepted);
+                    Ok(self.with_wal_digest(instance, observed).await)
+                }
             },
             PostgresStep::Unfence { instance } => match cluster {
                 Some(cluster) => cluster.observe_unfence(accepted.is_some()).await,
@@ -227,7 +237,8 @@ impl PostgresProvider {
                 let session = self.sessions.open(instance).await?;
                 let state = ServerState::read(&session).await?;
                 let switch_point = state::timeline_switch_point(&session, &state).await?;
-                Ok(caught_up::observe(&state, switch_point, step_output(job, PostgresStep::FENCE).as_ref()))
+                let observed = caught_up::observe(&state, switch_point, step_output(job, PostgresStep::FENCE).as_ref());
+                Ok(self.compare_wal_digest(job, instance, observed).await)
             }
             PostgresStep::AwaitLag { instance, source, lag_max } => {
                 let lag = self.replica_lag(instance, Some(source), OBSERVE_TIMEOUT).await;
@@ -287,10 +298,10 @@ impl PostgresProvider {
                 Ok(clients::observe(&observed, &source.address(), &instance.address(), *percent))
             }
             PostgresStep::NameStandby { instance } => self.observe_standby_name(job, instance).await,
-            PostgresStep::RequireStandby { instance, region, .. } => {
-                self.observe_quorum(job, instance, Some(region)).await
+            PostgresStep::RequireStandby { instance, region, peers, .. } => {
+                self.observe_quorum(job, instance, Some(region), peers).await
             }
-            PostgresStep::ReleaseCommits { instance } => self.observe_quorum(job, instance, None).await,
+            PostgresStep::ReleaseCommits { instance, peers } => self.observe_quorum(job, instance, None, peers).await,
             PostgresStep::Rejoin { instance, source } => {
                 let observed = self.observe_rejoin(job, instance, source).await?;
                 if job.is_dry_run() && matches!(observed, ResourceObservation::Ready { .. }) {
@@ -328,10 +339,10 @@ impl PostgresProvider {
                 promote::call(&self.sessions, instance, job, &preflight, standbys).await
             }
             (PostgresStep::NameStandby { instance }, _) => self.name_standby(job, instance).await,
-            (PostgresStep::RequireStandby { instance, standby, region }, _) => {
+            (PostgresStep::RequireStandby { instance, standby, region, .. }, _) => {
                 self.set_quorum(job, instance, Some((region.clone(), standby.clone()))).await
             }
-            (PostgresStep::ReleaseCommits { instance }, _) => self.set_quorum(job, instance, None).await,
+            (PostgresStep::ReleaseCommits { instance, .. }, _) => self.set_quorum(job, instance, None).await,
             (PostgresStep::Checkpoint { instance }, _) => self.checkpoint(job, instance).await,
             (PostgresStep::Pool { pool, action }, _) => self.call_pool(job, pool, action).await,
             (PostgresStep::Rejoin { instance, source }, _) => self.rejoin(job, instance, source).await,
@@ -411,12 +422,21 @@ impl PostgresProvider {
         replica_ok: bool,
     ) -> Result<ResourceObservation, ConnectError> {
         if instance.demotes()
-            && let Some(observed) = self.observe_demotion(job, instance).await?
+            && let Some(observed) = self.observe_demotion(job, instance, replica_ok).await?
         {
             return Ok(observed);
         }
         let status = fence::read_status(&*self.sessions.open(instance).await?).await?;
-        Ok(fence::observe(&status, replica_ok, job.token))
+        let observed = fence::observe(&status, replica_ok, job.token);
+        let is_fallback = job.is_declined_by_all()
+            && !status.state.in_recovery
+            && matches!(observed, ResourceObservation::Satisfied { .. });
+        if is_fallback && replica_ok && !job.is_dry_run() && self.awaits_host_agent(instance).await? {
+            let reason =
+                "the server refuses sessions now, and waits for the agent on its host to restart it".to_owned();
+            return Ok(ResourceObservation::OtherHost { reason });
+        }
+        Ok(observed)
     }
 
     async fn observe_unfence(

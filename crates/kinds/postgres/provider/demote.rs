@@ -61,8 +61,13 @@ impl PostgresProvider {
         &self,
         job: &Job,
         instance: &PostgresInstance,
+        is_outside_move: bool,
     ) -> Result<Option<ResourceObservation>, ConnectError> {
         let state = self.state_if_up(instance).await?;
+        // Such a dry run asks whether the server accepts writes, which is unknown.
+        if state.is_none() && is_outside_move && job.is_dry_run() {
+            return Ok(None);
+        }
         if let Some(state) = &state {
             let session = self.sessions.open(instance).await?;
             if state.is_demoted() {
@@ -74,8 +79,17 @@ impl PostgresProvider {
         }
         let observed = self.observe_restart(job, instance, state.is_some()).await;
         // Only a switchover checks the host. It promises that nothing is lost, so it accepts no weaker fence.
-        let may_fall_back = job.is_declined_by_all() && step_output::<Value>(job, PostgresStep::CHECK_HOST).is_none();
+        let may_fall_back = job.is_declined_by_all()
+            && (state.is_some() || !is_outside_move)
+            && step_output::<Value>(job, PostgresStep::CHECK_HOST).is_none();
         Ok((!(may_fall_back && matches!(observed, ResourceObservation::OtherHost { .. }))).then_some(observed))
+    }
+
+    /// The agents of a region that returns connect one after the other. The first sets the connection limit at once, and
+    /// leaves the step open for a while.
+    pub(super) async fn awaits_host_agent(&self, instance: &PostgresInstance) -> Result<bool, ConnectError> {
+        let is_recent = "SELECT clock_timestamp() - ended_before < interval '20 s' FROM mesh.fence";
+        Ok(self.sessions.open(instance).await?.value(is_recent).await? == "t")
     }
 
     /// `None`: no restart is needed, and only the fence record is left.

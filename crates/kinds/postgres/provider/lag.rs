@@ -5,10 +5,14 @@
 use std::time::{Duration, Instant};
 
 use mesh_core::kinds::postgres::PostgresInstance;
+use mesh_core::plan::job::ResourceObservation;
 use mesh_providers::clock::unix_now;
+use mesh_providers::kind::{blocked, pending};
 use serde::Deserialize;
 
 use super::PostgresProvider;
+use super::connect::ConnectError;
+use super::demote::final_state;
 use super::logins::LOGINS_SQL;
 use super::positions::WalSample;
 use super::primary_info::{LOGICAL_SLOTS_SQL, PrimaryInfo, SETTINGS_SQL};
@@ -60,11 +64,32 @@ impl PostgresProvider {
             tokio::time::sleep(POLL_INTERVAL).await;
             state = self.replica_state(replica, timeout).await?;
         }
+        self.positions.record_replayed(replica, state.received_timeline, state.replay_lsn.unwrap_or_default());
         let reached = state.replay_lsn.and_then(|replayed| history.reached(state.received_timeline, replayed));
         Ok(match reached {
             Some(reached) => Some(reached.queried_at.elapsed()),
             None => self_reported_lag(&state, history.is_empty()),
         })
+    }
+
+    /// Stops a replica that has less WAL than this agent saw there before, and receives none. Its last lag, and its
+    /// confirmations of commits, are void.
+    pub(super) async fn lost_wal(
+        &self,
+        replica: &PostgresInstance,
+    ) -> Result<Option<ResourceObservation>, ConnectError> {
+        let (seen, session) = (self.positions.replayed(replica), self.sessions.open(replica).await?);
+        let last = final_state(&session).await?;
+        let is_final = last.is_some();
+        let state = match last {
+            Some(state) => state,
+            None => ServerState::read(&session).await?,
+        };
+        let is_behind = !state.streaming
+            && !state.replay_paused
+            && state.position().is_some_and(|at| Some((state.received_timeline, at)) < seen);
+        let reason = "the replica has lost WAL that it had replayed: it may have been restored from a backup. `meshctl run retry` accepts the loss";
+        Ok(is_behind.then(|| if is_final { blocked(reason) } else { pending("the replica is replaying its WAL") }))
     }
 
     async fn replica_state(&self, replica_state: &PostgresInstance, timeout: Duration) -> Result<ServerState, String> {

@@ -153,7 +153,7 @@ impl PatroniCluster {
                     observe_position(states.iter().max_by_key(|state| (state.received_timeline, state.replay_lsn)))
                 }
                 Ok(_) => pending("Patroni is demoting the cluster"),
-                Err(error) => pending(format!("a member is not proven to be in recovery: {}", error.text())),
+                Err(error) => pending(format!("waiting for every member to answer as a standby ({})", error.text())),
             },
         })
     }

@@ -35,6 +35,8 @@ struct PrimaryEntry {
     history: WalHistory,
     /// The primary's identity as of its last answer.
     primary: PrimaryInfo,
+    /// The highest timeline and position that the replica was seen to have replayed.
+    replayed: Option<(u32, u64)>,
 }
 
 impl WalHistory {
@@ -82,8 +84,21 @@ impl WalTracker {
         let entry = entries
             .entry(replica.clone())
             .and_modify(|entry| entry.primary.clone_from(&primary))
-            .or_insert_with(|| PrimaryEntry { history: WalHistory::default(), primary });
+            .or_insert_with(|| PrimaryEntry { history: WalHistory::default(), primary, replayed: None });
         entry.history.record(position);
+    }
+
+    pub(super) fn record_replayed(&self, replica: &PostgresInstance, timeline: u32, position: u64) {
+        if let Some(entry) = self.lock().get_mut(replica) {
+            // A replica that has caught up with its primary is right, whatever was seen before.
+            let is_current =
+                entry.history.0.back().is_some_and(|last| last.timeline == timeline && last.flushed <= position);
+            entry.replayed = entry.replayed.filter(|_| !is_current).max(Some((timeline, position)));
+        }
+    }
+
+    pub(super) fn replayed(&self, replica: &PostgresInstance) -> Option<(u32, u64)> {
+        self.lock().get(replica)?.replayed
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<PostgresInstance, PrimaryEntry>> {

@@ -111,6 +111,7 @@ impl PostgresProvider {
         job: &Job,
         instance: &PostgresInstance,
         standby: Option<&RegionId>,
+        peers: &[PostgresInstance],
     ) -> Result<ResourceObservation, ConnectError> {
         match self.tasks.progress(job) {
             Some(TaskProgress::Running) => return Ok(pending(NOT_PROVEN)),
@@ -125,6 +126,13 @@ impl PostgresProvider {
         }
         if let Some(newer) = fence_record::read(&session, &state).await?.filter(|record| record.token() > job.token) {
             return Ok(ResourceObservation::Superseded { current: newer.token().to_string() });
+        }
+        // The waiting commits may be all that prevents two writers, and a promoted standby may have no agent to report it.
+        let fences = futures::future::join_all(peers.iter().map(|peer| self.read_fence(peer, READ_TIMEOUT))).await;
+        if let Some((peer, _)) =
+            peers.iter().zip(fences).find(|(_, fence)| fence.as_ref().is_ok_and(|it| *it != FenceState::Fenced))
+        {
+            return Ok(blocked(format!("somebody has promoted {}: stop it, or fail over to it", peer.address())));
         }
         let quorum: Quorum = session.json(QUORUM_SQL).await?;
         if let Some(problem) = standby.and_then(|region| quorum.problem(region)) {

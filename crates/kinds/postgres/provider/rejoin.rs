@@ -63,7 +63,9 @@ impl PostgresProvider {
                 let copies = DirectoryCopies { directory: host.directory, timeline: source_state.timeline };
                 return Ok(ResourceObservation::Satisfied { read_back: with_copies(&read_back, &copies) });
             }
-            Some(TaskProgress::Finished(_) | TaskProgress::Failed(_)) | None => {}
+            // The call reports the reason.
+            Some(TaskProgress::Failed(_)) => return Ok(ResourceObservation::Ready { before: "{}".to_owned() }),
+            Some(TaskProgress::Finished(_)) | None => {}
         }
         let local = self.state_if_up(instance).await?;
         let observed = observe(local.as_ref(), &source_state);

@@ -73,10 +73,16 @@ pub enum PostgresStep {
     NameStandby { instance: PostgresInstance },
     /// Makes commits wait for `standby`, the server of `region`, and proves that it has every confirmed commit.
     #[serde(rename = "postgres-require-standby")]
-    RequireStandby { instance: PostgresInstance, standby: PostgresInstance, region: RegionId },
-    /// Lets commits succeed without a standby, including those that wait now.
+    RequireStandby {
+        instance: PostgresInstance,
+        standby: PostgresInstance,
+        region: RegionId,
+        peers: Vec<PostgresInstance>,
+    },
+    /// Lets commits succeed without a standby, including those that wait now. Both steps are refused if one of `peers`,
+    /// the other servers, accepts writes.
     #[serde(rename = "postgres-release-commits")]
-    ReleaseCommits { instance: PostgresInstance },
+    ReleaseCommits { instance: PostgresInstance, peers: Vec<PostgresInstance> },
     /// Waits until no client is at `source`, and `percent` of the sessions that its fence ended belong to applications that are
     /// connected to `instance` now.
     #[serde(rename = "postgres-clients")]
@@ -106,7 +112,7 @@ impl PostgresStep {
             | Self::Checkpoint { instance }
             | Self::NameStandby { instance }
             | Self::RequireStandby { instance, .. }
-            | Self::ReleaseCommits { instance }
+            | Self::ReleaseCommits { instance, .. }
             | Self::Clients { instance, .. } => Some(instance),
         }
     }
@@ -168,7 +174,7 @@ impl StepSpec for PostgresStep {
             Self::RequireStandby { instance, standby, .. } => {
                 format!("{}: set synchronous_standby_names to the name of {}", instance.address(), standby.address())
             }
-            Self::ReleaseCommits { instance } => format!("{}: empty synchronous_standby_names", instance.address()),
+            Self::ReleaseCommits { instance, .. } => format!("{}: empty synchronous_standby_names", instance.address()),
             Self::Pool { pool, action } => action.title(pool),
             Self::Fence { instance, .. } if instance.demotes() => {
                 format!("{}: restart as a standby without a primary; open sessions end", instance.address())

@@ -32,14 +32,20 @@ pub(super) fn build<'m>(
     Ok(Box::new(PostgresWriter { name, resource, old: server(from)?, new: server(to)?, to }))
 }
 
+impl PostgresWriter<'_> {
+    /// The servers besides the source and the target.
+    fn peers(&self) -> Vec<PostgresInstance> {
+        self.resource.instances.values().filter(|other| ![self.old, self.new].contains(other)).cloned().collect()
+    }
+}
+
 impl Writer for PostgresWriter<'_> {
     fn name(&self) -> &str {
         self.name
     }
 
     fn preflight(&self, promoted_ok: bool) -> StepDraft {
-        let peers =
-            self.resource.instances.values().filter(|other| ![self.old, self.new].contains(other)).cloned().collect();
+        let peers = self.peers();
         let step =
             PostgresStep::CheckReplica { instance: self.new.clone(), source: self.old.clone(), promoted_ok, peers };
         draft(format!("check that {} can be promoted", self.new.address()), step)
@@ -71,13 +77,14 @@ impl Writer for PostgresWriter<'_> {
             instance: self.old.clone(),
             standby: self.new.clone(),
             region: self.to.clone(),
+            peers: self.peers(),
         };
         Some(SynchronousSteps {
             prepare: draft(format!("name the standby {new}"), PostgresStep::NameStandby { instance: self.new.clone() }),
             require: draft(format!("make the commits of {old} wait for {new}"), require),
             release: draft(
                 format!("let {old} commit without a standby"),
-                PostgresStep::ReleaseCommits { instance: self.old.clone() },
+                PostgresStep::ReleaseCommits { instance: self.old.clone(), peers: self.peers() },
             ),
             may_release,
         })

@@ -126,3 +126,41 @@ async fn the_consumer_of_a_failover_slot_follows_there_and_back() {
         .await;
     assert_stored(&published, &subscriber.primary).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_standby_that_was_restored_from_an_older_copy_is_refused() {
+    let Some(mut pair) = Pair::start_with(&default_settings("")).await else { return };
+    let mut mesh = Deployment::of(&pair).await;
+    let (data, backup) =
+        (pair.replica.data.display().to_string(), pair.replica.data.with_extension("old").display().to_string());
+    pair.replica.stop();
+    pair.replica.run("/bin/cp", &["-a", &data, &backup]).expect("a copy");
+    pair.replica.start().await.expect("it starts");
+    pair.primary.sql("INSERT INTO ledger VALUES (1)").await.expect("written");
+    until_replayed(&pair.primary, &pair.replica).await;
+    mesh.step((EAST, WEST), WEST, |steps| steps.await_lag(std::time::Duration::from_secs(5)).1).await;
+    pair.primary.kill();
+    pair.replica.stop();
+    std::fs::remove_dir_all(&data).and_then(|()| std::fs::rename(&backup, &data)).expect("restored");
+    pair.replica.start().await.expect("it starts");
+    let check = mesh.steps(EAST, WEST).preflight(false).action;
+    let refusal = mesh.attempt(WEST, check).await.detail;
+    assert!(refusal.contains("has lost WAL"), "{refusal}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replica_of_another_promoted_server_has_not_caught_up() {
+    let Some(pair) = Pair::start_with(&default_settings("wal_keep_size = 64MB")).await else { return };
+    let other = pair.add_replica(&pair.primary, "other").await.expect("a replica");
+    let follower = pair.add_replica(&other, "follower").await.expect("a replica");
+    for server in [&pair.replica, &other] {
+        until_replayed(&pair.primary, server).await;
+        server.sql("SELECT pg_promote()").await.expect("both begin a timeline 2");
+    }
+    other.sql("INSERT INTO ledger SELECT generate_series(1, 20000)").await.expect("it is further ahead");
+    let mut mesh = Deployment::new(pair.directory.path(), &[&pair.replica, &follower]).await;
+    mesh.fence(EAST, WEST).await;
+    let catch_up = mesh.steps(EAST, WEST).catch_up().action;
+    let refusal = mesh.attempt(WEST, catch_up).await.detail;
+    assert!(refusal.contains("WAL differs"), "{refusal}");
+}

@@ -57,6 +57,15 @@ async fn a_lowered_setting_and_a_duplicate_name_are_refused() {
     assert!(detail.contains("another replication client"), "{detail}");
 }
 
+#[tokio::test]
+async fn commits_are_not_released_beside_a_standby_that_somebody_has_promoted() {
+    let Some((pair, mut deployment)) = protected().await else { return };
+    pair.replica.sql("SELECT pg_promote()").await.expect("promoted by hand");
+    let release = steps(&deployment, EAST, EAST).release.action;
+    let detail = deployment.attempt(EAST, release).await.detail;
+    assert!(detail.contains("somebody has promoted"), "{detail}");
+}
+
 async fn protected() -> Option<(Pair, Deployment)> {
     let pair = Pair::start_with(&default_settings("")).await?;
     let mut deployment = Deployment::of(&pair).await;

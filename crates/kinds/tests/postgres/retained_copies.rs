@@ -170,7 +170,7 @@ async fn a_stopped_server_that_is_newer_or_cannot_be_identified_is_not_rebuilt()
     let (data, moved) = (&harness.pair.replica.data, harness.pair.directory.path().join("away"));
     std::fs::rename(data, &moved).expect("moved");
     harness.pair.replica.run("/bin/mkdir", &[&data.display().to_string()]).expect("a directory");
-    std::fs::copy(moved.join("postgresql.conf"), data.join("postgresql.conf")).expect("its configuration");
+    std::fs::rename(moved.join("postgresql.conf"), data.join("postgresql.conf")).expect("its configuration");
     assert_eq!(run.rejoin().await["how"].as_str(), Some("base backup"));
 }
 

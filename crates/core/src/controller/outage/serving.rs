@@ -44,7 +44,7 @@ pub fn serving_regions<'f>(cluster: &'f ClusterState, service: &'f Service) -> B
     regions
 }
 
-/// The failure of a region that a move has fenced before a pause or a freeze stopped it. Health checks can miss that: a
+/// The failure of a region that a move has fenced or paused before it was halted or overdue. Health checks can miss that: a
 /// fenced PostgreSQL server still answers the mesh's own user.
 pub(super) fn halted_fence_impact(
     cluster: &ClusterState,
@@ -53,16 +53,26 @@ pub(super) fn halted_fence_impact(
     now: Timestamp,
 ) -> Option<Impact> {
     let run = cluster.moving_run(service).filter(|run| run.plan.from == *region)?;
-    let halted = cluster.halt_reason(run, now)?;
     let done = |step: &Step, direction| run.work(&step.id, direction).filter(|work| work.state == ExecutionState::Done);
     let steps = |role| run.plan.steps.iter().filter(move |step| step.action.role() == role);
-    let has_moved =
-        steps(StepRole::Promote).chain(steps(StepRole::Traffic)).all(|it| done(it, Direction::Forward).is_some());
-    let fences = steps(StepRole::Fence).filter(|step| step.region == *region && done(step, Direction::Undo).is_none());
+    let pools = steps(StepRole::Reconfigure).filter(|step| !run.plan.is_post_move(step));
+    let has_moved = steps(StepRole::Promote)
+        .chain(steps(StepRole::Traffic))
+        .chain(pools)
+        .all(|it| done(it, Direction::Forward).is_some());
+    let fences = steps(StepRole::Fence).filter(|step| step.region == *region).chain(steps(StepRole::Quiesce));
+    let fences = fences.filter(|step| done(step, Direction::Undo).is_none());
     // The result of a call that was sent just before the pause may not be recorded yet.
     let sent = fences.filter_map(|step| run.work(&step.id, Direction::Forward));
     let fenced_at = sent.filter_map(StepExecution::first_attempt_at).min();
     let since = fenced_at.or(service.revoking_region().map(|_| run.started_at)).filter(|_| !has_moved)?;
+    let is_overdue = run.plan.kind == PlanKind::Switchover
+        && run.rollback.is_none()
+        && now.since(since) >= service.manifest.objectives.rto
+        && steps(StepRole::Promote)
+            .any(|step| step.action.properties().database_fence && done(step, Direction::Forward).is_none());
+    let halted =
+        cluster.halt_reason(run, now).or_else(|| is_overdue.then(|| format!("{} has not taken over", run.plan.to)))?;
     Some(Impact::Failing { since, reason: format!("its fence has begun, and the move has stopped ({halted})") })
 }
 

@@ -137,7 +137,7 @@ pub(super) async fn lineage(
 }
 
 /// A digest of the last records before a position. There is no row if the server lacks that segment.
-fn wal_digest_sql(position: u64) -> String {
+pub(in crate::postgres::provider) fn wal_digest_sql(position: u64) -> String {
     format!(
         "SELECT sha256(pg_read_binary_file('pg_wal/' || name, greatest({position} - start - 256, 0)::bigint, least({position} - start, 256)::bigint)) \
          FROM {SEGMENTS_SQL} WHERE {position} > start AND {position} <= start + size ORDER BY name DESC LIMIT 1"

@@ -44,7 +44,11 @@ impl Rebuild {
         let (session, source) = self.primary(None).await?;
         let local = self.replication.local_state().await;
         if local.as_ref().is_some_and(|local| {
-            local.streaming && local.received_timeline == source.timeline && local.position() >= source.flush_lsn
+            let is_direct = local.source == Some(self.replication.source.address());
+            is_direct
+                && local.streaming
+                && local.received_timeline == source.timeline
+                && local.position() >= source.flush_lsn
         }) {
             // Somebody may have rebuilt it after a failed attempt.
             files::remove(&self.host.rewind_marker())?;
@@ -241,6 +245,8 @@ impl Rebuild {
                 directory.display()
             )
         })?;
+        // Until its first start, a base backup has the control file of its source.
+        control.is_standby |= ["backup_label", STANDBY_SIGNAL].iter().all(|name| directory.join(name).exists());
         // A demoted server has written its timeline itself.
         control.is_demoted =
             std::fs::read_to_string(directory.join(STANDBY_SIGNAL)).is_ok_and(|signal| signal.starts_with(FENCE_MARK));
