@@ -28,6 +28,8 @@ fn value(schema: Schema, nth: u32) -> Value {
         Kind::Record => members(schema, nth).into(),
         Kind::Scalar(Scalar::Integer | Scalar::Percent) => json!(nth),
         Kind::Scalar(Scalar::Boolean) => json!(true),
+        Kind::Scalar(Scalar::Enum) => json!(schema.variants().first()),
+        Kind::Scalar(Scalar::Duration) => json!(Duration::from_secs(nth.into())),
         // A type that is written otherwise is refused below.
         Kind::Scalar(_) => json!(format!("text-{nth}")),
     }

@@ -52,6 +52,8 @@ pub const OPERATOR_ADDRESS: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 1);
 const SEED: u64 = 4;
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const UP_TIMEOUT: Duration = Duration::from_secs(120);
+/// A server that was restarted several times counts as flapping for 240 health checks.
+const FLAPPING_TIMEOUT: Duration = Duration::from_secs(270);
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(300);
 const EXIT_REFUSED: i32 = 3;
 const REFUSAL_RETRY_DELAY: Duration = Duration::from_secs(1);
@@ -166,7 +168,13 @@ impl OrdersHarness {
 
     /// Every observer sees every region well.
     pub async fn until_healthy(&self) -> Result<(), String> {
-        until_healthy(&self.mesh(), &service()).await.map_err(|failure| format!("{failure}; {}", self.log_tails()))
+        let deadline = Instant::now() + FLAPPING_TIMEOUT;
+        loop {
+            let healthy = until_healthy(&self.mesh(), &service()).await;
+            if healthy.is_ok() || Instant::now() > deadline {
+                return healthy.map_err(|failure| format!("{failure}; {}", self.log_tails()));
+            }
+        }
     }
 
     pub fn mesh(&self) -> Mesh {

@@ -9,6 +9,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use mesh_demo::child::Programs;
+use mesh_suite::orders::FenceMethod;
 use mesh_suite::random_operator::{Action, Outcome, Sequence, Testbed, generate, run_sequence, shrink};
 
 /// Its sequence is short, and has the actions that `MUST_FIRE` names.
@@ -44,7 +45,11 @@ fn random_commands_and_faults_destroy_no_row_leave_one_writer_and_page_every_out
     let bound = Duration::from_secs(setting("MESH_BOUND_SECONDS").unwrap_or(BOUND_S));
     let (sequences, must_fire) = match selected_sequences() {
         Some(sequences) => (sequences, &[][..]),
-        None => (vec![(format!("seed {SEED}"), generate::sequence(SEED, ACTIONS))], &MUST_FIRE[..]),
+        None => {
+            // With `demote`, this seed's `reopen-fence` does not fire.
+            let sequence = Sequence { fence: FenceMethod::ConnectionLimit, ..generate::sequence(SEED, ACTIONS) };
+            (vec![(format!("seed {SEED}"), sequence)], &MUST_FIRE[..])
+        }
     };
     let (mut all_fired, mut failures) = (BTreeMap::<String, u32>::new(), Vec::new());
     for (name, sequence) in sequences {

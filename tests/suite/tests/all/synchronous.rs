@@ -1,5 +1,5 @@
 //! With `rpo: 0s`, a region is cut off under load, and the service moves without a proxy, approvals or a lost commit.
-//! `MESH_SOAK_CUTS` repeats that.
+//! `MESH_SOAK_CUTS` repeats that, with a failback in between.
 
 #![allow(clippy::expect_used, clippy::panic, reason = "a helper that finds something else fails its test")]
 
@@ -32,16 +32,19 @@ async fn no_confirmed_commit_is_lost_with_a_region() {
     let orders = OrdersHarness::start(&programs, &config).await.expect("the mesh starts");
     make_synchronous(&orders).await;
     for cut in 1..=cuts.unwrap_or(1) {
+        if cut > 1 {
+            fail_back(&orders).await;
+        }
         let gap = fail_over(&orders).await;
         eprintln!("cut {cut}: first write after {} ms", gap.as_millis());
-        fail_back(&orders).await;
+        reprotect(&orders).await;
     }
     // `on-standby-loss: continue`
-    orders.isolate(STANDBY);
+    orders.isolate(PRIMARY);
     until(&orders, "the release", |it| it.synchronous_standby.is_none() && it.current_run.is_none()).await;
-    until_written(&orders, PRIMARY).await;
+    until_written(&orders, STANDBY).await;
     orders.wan.heal();
-    until_protected(&orders, STANDBY).await;
+    until_protected(&orders, PRIMARY).await;
 }
 
 async fn make_synchronous(orders: &OrdersHarness) {
@@ -57,6 +60,7 @@ async fn make_synchronous(orders: &OrdersHarness) {
 
 /// Returns the time from the cut to the first write.
 async fn fail_over(orders: &OrdersHarness) -> Duration {
+    orders.until_healthy().await.expect("both regions are healthy");
     until_written(orders, PRIMARY).await;
     let cut_at = Instant::now();
     orders.isolate(PRIMARY);
@@ -68,7 +72,7 @@ async fn fail_over(orders: &OrdersHarness) -> Duration {
     orders.application(STANDBY).first_after(cut_at).expect("a write").duration_since(cut_at)
 }
 
-async fn fail_back(orders: &OrdersHarness) {
+async fn reprotect(orders: &OrdersHarness) {
     orders.ctl(&["service", "reprotect", SERVICE, "--yes"]).await.expect("it rejoins");
     let state = until_protected(orders, PRIMARY).await;
     let copies = state.unresolved_lost_writes().last().map(|lost| lost.data_directories.clone()).unwrap_or_default();
@@ -76,6 +80,10 @@ async fn fail_back(orders: &OrdersHarness) {
     for copy in copies {
         std::fs::remove_dir_all(copy).expect("the copy exists");
     }
+}
+
+async fn fail_back(orders: &OrdersHarness) {
+    orders.until_healthy().await.expect("both regions are healthy");
     orders.ctl(&["switchover", SERVICE, "--to", PRIMARY, "--yes"]).await.expect("it moves back");
     orders.ctl(&["service", "reprotect", SERVICE, "--yes"]).await.expect("it rejoins");
     until_protected(orders, STANDBY).await;
@@ -97,7 +105,6 @@ async fn until_written(orders: &OrdersHarness, region: &str) {
 }
 
 async fn until_protected(orders: &OrdersHarness, standby: &str) -> Service {
-    orders.until_healthy().await.expect("both regions are healthy");
     let standby = RegionId::new(standby).expect("a region");
     until(orders, "the protection", |it| it.is_protected_by(&standby)).await
 }

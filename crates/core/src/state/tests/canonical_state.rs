@@ -19,8 +19,6 @@ fn composed(cluster: &ClusterState) -> Vec<String> {
         planned.flat_map(|run| sentences(&format!("{:?}", (&run.plan, &run.cause)))).collect();
     inputs.extend(cluster.runs.values().flat_map(|run| &run.approvals).map(|approval| approval.subject.clone()));
     for service in cluster.services.values() {
-        // The names of receivers.
-        inputs.extend(service.alerts.values().flat_map(|alert| alert.deliveries.keys().map(ToString::to_string)));
         inputs.extend(sentences(&format!("{:?}", (&service.manifest, &service.source, &service.freeze))));
     }
     let runs = cluster.runs.values().map(|run| format!("{:?}", run.canonical()));

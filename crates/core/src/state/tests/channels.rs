@@ -288,7 +288,7 @@ fn a_person_is_reminded_until_somebody_acknowledges_it() {
 }
 
 fn sent_by(agent: &AgentId) -> DeliveryState {
-    DeliveryState::Published { agent: agent.clone(), topic: "chat (slack)".to_owned(), rejected: Vec::new() }
+    DeliveryState::Published { agent: agent.clone(), topic: "chat".to_owned(), rejected: Vec::new() }
 }
 
 #[test]
