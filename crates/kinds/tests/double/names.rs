@@ -249,8 +249,8 @@ async fn route_by_failing_health_check(harness: &Harness) -> Job {
     }];
     set_up(harness, ZONE, RECORD).await;
     let publish = DnsStep::Route53Replace { zone_id: ZONE.to_owned(), record: RECORD.to_owned(), sets: sets.clone() };
-    harness.execute(&dns_job("6.3", publish)).await;
-    dns_job("7.1", DnsStep::HealthRoutingCheck { zone_id: ZONE.to_owned(), record: RECORD.to_owned(), sets })
+    harness.execute(&dns_job("7.1", publish)).await;
+    dns_job("8.1", DnsStep::HealthRoutingCheck { zone_id: ZONE.to_owned(), record: RECORD.to_owned(), sets })
 }
 
 #[tokio::test]
