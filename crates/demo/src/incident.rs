@@ -266,7 +266,7 @@ async fn move_service(
 
 /// Waits until `status` warns of a second writer, or no longer does; returns false if that never happened.
 async fn until_warning(deployment: &Deployment, expected: bool) -> bool {
-    let deadline = Instant::now() + DETECTION_TIMEOUT / 6;
+    let deadline = Instant::now() + DETECTION_TIMEOUT;
     while Instant::now() < deadline {
         let output = command(deployment, "operator", &["status"]).await;
         if output.is_ok_and(|output| output.contains(WARNING) == expected) {
