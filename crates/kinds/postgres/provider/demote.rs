@@ -3,8 +3,8 @@
 //! A server in recovery accepts no write from any role or background worker. Nothing of the fence replicates, and the
 //! server still sends its last WAL to its replicas, even after a crash.
 //!
-//! The fence is the file `standby.signal`, which contains the intent's token. It is written before the restart, so the
-//! server comes up as a standby whoever starts it. The unfence removes it, and the server keeps its timeline.
+//! The fence is the file `standby.signal`, which contains the intent's token. It is written before the restart, so any
+//! later start is in standby mode. The unfence removes the file, and the server keeps its timeline.
 
 use std::time::Duration;
 

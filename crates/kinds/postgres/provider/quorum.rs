@@ -166,7 +166,8 @@ impl PostgresProvider {
         Ok("reloaded".to_owned())
     }
 
-    /// With a standby: open if a commit can succeed without it. Otherwise: partial if commits wait in vain.
+    /// With `standby`, the state is open if a commit can succeed without its confirmation.
+    /// With `None`, the state is partial if commits are blocked.
     pub(super) async fn read_quorum(
         &self,
         instance: &PostgresInstance,
@@ -238,7 +239,7 @@ async fn prove(
     }
     let source = ServerState::read(&primary).await?;
     let position = source.flush_lsn.ok_or("the server is not a primary")?;
-    // The standby itself is queried, since any client can use its name.
+    // Query the standby directly: any replication client can claim its `application_name`.
     let standby = sessions.open(&standby).await?;
     loop {
         let state = ServerState::read(&standby).await?;
