@@ -50,7 +50,6 @@ struct Schedule {
     /// The last check found no usable standby.
     is_not_ready: bool,
     revision: (u64, Generation, RegionId),
-    /// The numbers of formerly active regions with a fence run, and without a confirmed fence.
     fencing: (usize, usize),
     second_writer: Option<RegionId>,
     /// A run of the service is in progress, and no check is due until it ends.
@@ -134,10 +133,7 @@ fn update_schedules(
     for (id, service) in cluster.services.iter().filter(|(_, service)| service.enabled) {
         let (revision, is_suspended) =
             ((service.version, service.generation, service.active.clone()), service.current_run.is_some());
-        let fencing = (
-            service.fence_runs.values().filter(|fencing| !fencing.is_refence).count(),
-            service.unfenced_regions().count(),
-        );
+        let fencing = fencing(service);
         let second_writer = standby::second_writer(service).cloned();
         let divisor = match schedules.get(id) {
             Some(schedule) if schedule.fencing != fencing => URGENT_DIVISOR,
@@ -163,6 +159,11 @@ fn update_schedules(
         changed.push(id.clone());
     }
     changed
+}
+
+/// The numbers of formerly active regions with a fence run, and without a confirmed fence.
+fn fencing(service: &Service) -> (usize, usize) {
+    (service.fence_runs.values().filter(|run| !run.is_refence).count(), service.unfenced_regions().count())
 }
 
 fn is_healthy(node: &Node, id: &ServiceId, region: &RegionId) -> bool {
@@ -195,6 +196,10 @@ async fn check_service(node: &Node, leader_since: Timestamp, id: &ServiceId) -> 
     let mut regions = BTreeMap::new();
     for to in standby::targets(&service) {
         regions.insert(to.clone(), check_standby(node, leader_since, &service, to).await?);
+    }
+    // The checks take seconds. A fence that has ended meanwhile makes their result obsolete.
+    if node.replica.with_cluster(|cluster| cluster.services.get(id).map(fencing)) != Some(fencing(&service)) {
+        return None;
     }
     let checks = ReadinessChecks { version: service.version, active: service.active.clone(), regions: regions.clone() };
     node.evaluations.set_readiness_checks(id, checks);
