@@ -41,6 +41,7 @@ impl Rpc for EmergencyService {
                 version: snapshot.version,
                 generation: snapshot.generation.0,
                 moving_to: snapshot.moving_to.as_ref().map(RegionId::to_string),
+                second_writer: snapshot.second_writer.as_ref().map(RegionId::to_string),
             }),
             peers: self
                 .0
@@ -107,12 +108,7 @@ impl Rpc for EmergencyService {
         let (plan, started) = (&signed.order.plan, self.0.has_started(&signed.order));
         let current = match self.0.service_snapshot(&plan.service) {
             Ok(snapshot) if !message.granted => emergency::check_current(&snapshot, plan, started).and_then(|()| {
-                emergency::check_own_region(
-                    &snapshot.manifest,
-                    &signed.order,
-                    &self.0.region,
-                    &self.0.signal_cache.current(),
-                )
+                emergency::check_own_region(&snapshot, &signed.order, &self.0.region, &self.0.signal_cache.current())
             }),
             // Once the target writes, ending the older write leases is the safe answer.
             Ok(_) | Err(_) => {

@@ -59,6 +59,7 @@ impl WatchlistStore {
             for watched in Arc::make_mut(list).services.iter_mut().filter(|watched| is_older(watched)) {
                 (watched.active, watched.generation, watched.moving_to) =
                     (plan.to.to_string(), plan.generation.0, None);
+                watched.second_writer.take_if(|region| region == plan.to.as_str());
             }
             true
         });
@@ -90,6 +91,7 @@ pub fn decode_service(watched: v1::WatchedService) -> Result<LastKnownState, Str
         active: RegionId::new(watched.active).map_err(|error| error.to_string())?,
         generation: Generation(watched.generation),
         moving_to: watched.moving_to.map(RegionId::new).transpose().map_err(|error| error.to_string())?,
+        second_writer: watched.second_writer.map(RegionId::new).transpose().map_err(|error| error.to_string())?,
     })
 }
 

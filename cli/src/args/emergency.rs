@@ -14,7 +14,7 @@ pub enum EmergencyCommand {
         /// The region to move it to.
         #[arg(long, value_name = "REGION")]
         to: RegionId,
-        /// A third region whose agents do not answer, and to which you know that the service has not moved.
+        /// A third region that you know accepts no writes, although its agents cannot confirm that.
         #[arg(long, value_name = "REGION")]
         abandon: Vec<RegionId>,
         #[command(flatten)]

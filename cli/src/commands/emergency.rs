@@ -150,6 +150,7 @@ fn decode_state(service: v1::WatchedService) -> Result<LastKnownState, Failure> 
         active: RegionId::new(service.active).map_err(Failure::invalid_response)?,
         generation: Generation(service.generation),
         moving_to: service.moving_to.map(RegionId::new).transpose().map_err(Failure::invalid_response)?,
+        second_writer: service.second_writer.map(RegionId::new).transpose().map_err(Failure::invalid_response)?,
     })
 }
 
@@ -421,7 +422,14 @@ mod tests {
         let manifest = mesh_manifest::parse(yaml, "shop.yaml").expect("an example is a manifest");
         let active = manifest.primary().cloned().expect("a primary");
         let to = manifest.regions.keys().find(|region| **region != active).cloned().expect("a standby");
-        let state = LastKnownState { manifest, version: 1, active, generation: Generation(3), moving_to: None };
+        let state = LastKnownState {
+            manifest,
+            version: 1,
+            active,
+            generation: Generation(3),
+            moving_to: None,
+            second_writer: None,
+        };
         let plan = emergency::plan(&state, &to, Timestamp::from_millis(9)).expect("a plan");
         v1::EmergencyOrder { plan: Some((&plan).into()), created_at: 9, ..Default::default() }
     }

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use mesh_core::controller::readiness;
 use mesh_core::manifest::WriterMode;
 use mesh_core::model::ids::{KeyId, RegionId, ServiceId};
 use mesh_core::model::time::Timestamp;
@@ -33,6 +34,7 @@ struct Fingerprint {
     /// For each service: the target of its move, and whether its writer is unconfirmed. Naming the writer raises the
     /// generation, and agents then refuse the emergency order that came before.
     moves: Vec<(Option<RegionId>, bool)>,
+    second_writers: Vec<Option<RegionId>>,
     instance: Option<Timestamp>,
     /// The number of denied identities. Entries are never removed from that list.
     denied: usize,
@@ -74,9 +76,16 @@ fn entry_key(service: &Service) -> (u64, &RegionId, &Shares, bool) {
 
 /// The target of a move in progress, which an emergency order to a third region would leave open.
 fn moving_to<'f>(cluster: &'f ClusterState, service: &Service) -> Option<&'f RegionId> {
-    let has_third = service.manifest.writer == WriterMode::Single && service.manifest.regions.len() > 2;
-    let run = cluster.runs.get(service.current_run.as_ref().filter(|_| has_third)?)?;
+    let run = cluster.runs.get(service.current_run.as_ref().filter(|_| has_third_region(service))?)?;
     Some(&run.plan.to).filter(|to| run.plan.kind.moves() && **to != service.active)
+}
+
+fn second_writer(service: &Service) -> Option<&RegionId> {
+    readiness::second_writer(service).filter(|_| has_third_region(service))
+}
+
+fn has_third_region(service: &Service) -> bool {
+    service.manifest.writer == WriterMode::Single && service.manifest.regions.len() > 2
 }
 
 fn fingerprint(cluster: &ClusterState) -> Fingerprint {
@@ -90,6 +99,7 @@ fn fingerprint(cluster: &ClusterState) -> Fingerprint {
     Fingerprint {
         services,
         moves,
+        second_writers: cluster.services.values().map(|service| second_writer(service).cloned()).collect(),
         instance: cluster.instance(),
         denied: cluster.denied.len(),
         keys: cluster.keys.keys().cloned().collect(),
@@ -108,6 +118,7 @@ fn is_unchanged(fingerprint: &Fingerprint, cluster: &ClusterState) -> bool {
         && fingerprint.moves.iter().zip(cluster.services.values()).all(|((target, unconfirmed), service)| {
             target.as_ref() == moving_to(cluster, service) && *unconfirmed == service.unconfirmed
         })
+        && fingerprint.second_writers.iter().map(Option::as_ref).eq(cluster.services.values().map(second_writer))
         && pairs.all(|((published, (version, active, shares, short_ttls)), (id, service))| {
             published == id && entry_key(service) == (*version, active, shares, *short_ttls)
         })
@@ -121,7 +132,14 @@ pub fn watchlist(cluster: &ClusterState) -> v1::Watchlist {
         let manifest = Some(v1::Manifest::from(&service.effective_manifest()));
         let (active, version) = (service.active.to_string(), service.version);
         let moving_to = moving_to(cluster, service).map(RegionId::to_string);
-        let watched = v1::WatchedService { manifest, active, version, generation: service.generation.0, moving_to };
+        let watched = v1::WatchedService {
+            manifest,
+            active,
+            version,
+            generation: service.generation.0,
+            moving_to,
+            second_writer: second_writer(service).map(RegionId::to_string),
+        };
         let Some(rest) = bytes_left.checked_sub(watched.encoded_len() + 8) else {
             error!(service = %id, "the watchlist is full: this service and those after it are not watched");
             break;

@@ -142,6 +142,9 @@ pub(crate) fn recorded_remediations(kind: AlertKind, state: &Service, alert: &Al
         AlertKind::TrafficReverted | AlertKind::Shifted => {
             vec![Remediation::new("See where the traffic goes", format!("meshctl traffic shift {service}"))]
         }
+        AlertKind::RollbackIncomplete => {
+            vec![Remediation::new("When you have restored it by hand", format!("meshctl alert ack {service}"))]
+        }
         AlertKind::StalePool => {
             let repair = |region: &str| {
                 Remediation::new(

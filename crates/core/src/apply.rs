@@ -26,6 +26,7 @@ mod lost_writes;
 mod manifests;
 mod missing_reports;
 mod notifications;
+mod pending_undo;
 mod policy;
 mod pools;
 mod preemption;

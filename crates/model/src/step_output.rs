@@ -44,6 +44,9 @@ pub struct StepOutput {
     /// From a PostgreSQL fence: the end of the fenced server's log.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last_lsn: Option<u64>,
+    /// From a PostgreSQL fence: a digest of the last records before `last_lsn`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub wal_digest: Option<String>,
     /// From a PostgreSQL promotion: the timeline that the server left.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub from_timeline: Option<u32>,
@@ -88,6 +91,7 @@ impl StepOutput {
             snapshot: text("snapshot"),
             timeline: member(&object, "timeline"),
             last_lsn: member(&object, "last_lsn"),
+            wal_digest: text("wal_digest"),
             from_timeline: member(&object, "from_timeline"),
             switchpoint: text("switchpoint").and_then(|text| Lsn::parse(&text)),
             measured_loss_ms: member(&object, "measured_loss_ms"),

@@ -23,7 +23,7 @@ const ON_TIMEOUT: Custom<TimeoutAction, Option<On>> = Custom {
 
 enums! {
     v1::AlertKind, "AlertKind" => AlertKind {
-        SecondWriter, FenceDrift, DnsDrift, CommitsBlocked, NotSynchronous, StalePool,
+        SecondWriter, FenceDrift, DnsDrift, CommitsBlocked, NotSynchronous, StalePool, RollbackIncomplete,
         LossApproval, Approval, Decision, FailoverBlocked, FailoverRecommended, Started, Unfenced, NotReady, StandbyOverdue, ReadinessRestored, WriterUnconfirmed, SwitchoverMissed,
         StateDivergence, Moved, RolledBack, AwsHealth, Test, Drill, Down, Recovered, Certificate,
         Outage, RollbackBlocked, NoHealthData, TrafficReverted, Shifted

@@ -78,7 +78,7 @@ impl Simulation {
         (0..self.agents.len()).filter(|peer| self.is_peer(executor, *peer)).try_for_each(|peer| {
             let Some(snapshot) = self.agents[peer].snapshot() else { return Ok(()) };
             let region = region_id(self.agents[peer].region);
-            emergency::check_own_region(&snapshot.manifest, order, &region, &self.own_signals(peer))
+            emergency::check_own_region(&snapshot, order, &region, &self.own_signals(peer))
         })
     }
 

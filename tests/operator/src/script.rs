@@ -3,6 +3,8 @@
 use std::fmt;
 use std::str::FromStr;
 
+use mesh_core::state::ClusterState;
+
 use crate::checker::{Violation, Violations};
 use crate::plant::Bug;
 use crate::setup::{OPTIONS, ROUTINGS, Setup};
@@ -21,6 +23,15 @@ pub struct Script {
 impl Script {
     /// `is_traced`: prints every line, commit and call.
     pub fn play(&self, bug: Option<Bug>, is_traced: bool) -> Violations {
+        self.simulate(bug, is_traced).checkers.violations
+    }
+
+    /// The replicated state at the end of the sequence.
+    pub fn final_state(&self) -> ClusterState {
+        self.simulate(None, false).cluster
+    }
+
+    fn simulate(&self, bug: Option<Bug>, is_traced: bool) -> Simulation {
         let mut simulation = Simulation::new(self.setup, bug, is_traced);
         for line in self.lines.iter().map(String::as_str).chain([LAST_LINE]) {
             let existing = simulation.checkers.violations.clone();
@@ -29,7 +40,7 @@ impl Script {
                 simulation.trace(|| format!("VIOLATION {violation}"));
             }
         }
-        simulation.checkers.violations
+        simulation
     }
 
     /// Removes lines and options for as long as the violation remains.

@@ -1,5 +1,7 @@
 //! Sequences with a cache, capacity, an event source, a throttle, MSK, a global table, Patroni and PgBouncers.
 
+use mesh_core::state::alert::AlertKind;
+use mesh_core::state::run::RunState;
 use mesh_operator::coverage::FEATURES;
 use mesh_operator::generate::{
     FIRST_EXTENDED_SEED, FIRST_SEED_WITH_HOSTS, FIRST_SEED_WITH_RESOURCES, FIRST_SYNCHRONOUS_SEED,
@@ -93,6 +95,42 @@ fn a_pool_that_stays_paused_is_found_after_each_kind_of_fence() {
 fn synchronous_replication_has_no_violation() {
     let reports = Swarm::play((FIRST_SYNCHRONOUS_SEED..).step_by(8).take(400), None).reports(None);
     assert!(reports.is_empty(), "{}", reports.join("\n"));
+}
+
+#[test]
+fn an_accepted_abort_is_rolled_back_completely_at_any_moment() {
+    // An undo may wait ten minutes for a late call. The rounds of one long wait would skip its timeout.
+    let waits = "; wait 30s".repeat(25);
+    for setup in ["aurora", "rds", "postgres", "postgres demote", "postgres-lease", "table", "web"] {
+        let mut aborts = 0;
+        for (verb, seconds) in (1..=20).flat_map(|seconds| [("failover", seconds), ("switchover", seconds)]) {
+            let script = format!(
+                "{setup} off passive-standby cache events throttle slow; meshctl {verb} orders --to us-west-2; \
+                 wait {seconds}s; meshctl run abort RUN:orders{waits}"
+            );
+            let cluster = script.parse::<Script>().expect("a script").final_state();
+            for run in cluster.runs.values().filter(|run| run.rollback.is_some()) {
+                assert_eq!(run.state, RunState::Compensated, "{script}");
+                let alerts = &cluster.services[&run.plan.service].alerts;
+                assert!(!alerts.contains_key(&AlertKind::RollbackIncomplete), "{script}");
+                aborts += 1;
+            }
+        }
+        assert!(aborts > 0, "{setup}: no abort was accepted");
+    }
+}
+
+#[test]
+fn an_incomplete_rollback_alerts_until_an_acknowledgement_or_a_move() {
+    let abandoned = "postgres-two-fences off throttle; reject-next-call; meshctl failover orders --to us-west-2; wait 150s; \
+                     reject-next-call; meshctl run abort RUN:orders; wait 6s; meshctl run abort RUN:orders; wait 1000s";
+    for (line, is_open) in
+        [("wait 1s", true), ("meshctl alert ack orders", false), ("meshctl failover orders --to us-west-2", false)]
+    {
+        let cluster = format!("{abandoned}; {line}").parse::<Script>().expect("a script").final_state();
+        let alert = cluster.services.values().find_map(|service| service.alerts.get(&AlertKind::RollbackIncomplete));
+        assert_eq!(alert.map(|alert| alert.resolved_at.is_none()), Some(is_open), "{line}");
+    }
 }
 
 fn assert_covers(swarm: &Swarm, options: [&str; 4]) {

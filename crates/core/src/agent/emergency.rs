@@ -44,6 +44,8 @@ pub struct LastKnownState {
     pub generation: Generation,
     /// The target of a move that was in progress.
     pub moving_to: Option<RegionId>,
+    /// A standby that accepted writes, and whose fence was not complete.
+    pub second_writer: Option<RegionId>,
 }
 
 /// What two people sign.
@@ -88,6 +90,11 @@ pub enum EmergencyError {
     UnreachableRegion(RegionId),
     #[error("{0} accepts writes, and the plan does not fence it. Fence it, or make a plan with `--to {0}`")]
     ThirdWriter(RegionId),
+    #[error(
+        "{0} accepted writes when the coordinators were lost, and its fence was not completed: old sessions may still \
+         write there. Stop that database, then make a plan with `--abandon {0}`"
+    )]
+    IncompleteFence(RegionId),
     #[error("it does not match the manifest and the active region that this agent knows. Make a new plan")]
     PlanMismatch,
     #[error("it needs the signatures of {needed} people, and has {have}", needed = auth::APPROVALS_NEEDED, have = .0)]
@@ -202,11 +209,15 @@ pub fn check_third_regions(
 /// Checks that an agent of `region`, with these signals of its own, sees no writer there that the order would leave
 /// unfenced.
 pub fn check_own_region(
-    manifest: &Manifest,
+    state: &LastKnownState,
     order: &EmergencyOrder,
     region: &RegionId,
     signals: &[Signal],
 ) -> Result<(), EmergencyError> {
+    let manifest = &state.manifest;
+    if !third_regions(manifest, &order.plan).any(|third| third == region) {
+        return Ok(());
+    }
     let is_unfenced = |fence: &Step| {
         let is_for_fence =
             |signal: &&Signal| signal.service == manifest.service && signal.subject == drift::subject(fence);
@@ -217,11 +228,14 @@ pub fn check_own_region(
             && is_relevant
             && readings.any(|reading| matches!(reading, Reading::Fence { state: FenceState::Unfenced, .. }))
     };
-    let is_third = third_regions(manifest, &order.plan).any(|third| third == region);
-    match is_third && drift::watched_fences(manifest, region).iter().any(is_unfenced) {
-        true => Err(EmergencyError::ThirdWriter(region.clone())),
-        false => Ok(()),
+    if drift::watched_fences(manifest, region).iter().any(is_unfenced) {
+        return Err(EmergencyError::ThirdWriter(region.clone()));
     }
+    // No signal shows the sessions that outlive a security group.
+    if state.second_writer.as_ref() == Some(region) && !order.abandoned_regions.contains(region) {
+        return Err(EmergencyError::IncompleteFence(region.clone()));
+    }
+    Ok(())
 }
 
 /// The regions that can be the only writer, apart from the two of the plan.

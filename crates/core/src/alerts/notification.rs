@@ -330,6 +330,7 @@ fn subject(kind: AlertKind, service: &ServiceId, alert: &Alert) -> String {
         AlertKind::CommitsBlocked => format!("{service}: commits are BLOCKED by a lost standby"),
         AlertKind::NotSynchronous => format!("{service}: a failover could lose commits"),
         AlertKind::DnsDrift => format!("{service}: a DNS name does not point to {}", alert.to),
+        AlertKind::RollbackIncomplete => format!("{service}: a rollback is incomplete"),
         AlertKind::StalePool => format!("{service}: a connection pool may not lead to the writer"),
         AlertKind::Unfenced => format!("{service}: the old region may still accept writes"),
         AlertKind::Outage => format!("{service} is FAILING in {}", alert.subject),

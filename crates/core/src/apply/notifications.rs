@@ -99,8 +99,8 @@ impl ClusterState {
         let mut kinds = Vec::new();
         for (kind, alert) in open {
             alert.acknowledged_by = Some(short_name(by).to_owned());
-            // The mesh cannot observe that a person has repaired a pool.
-            if *kind == AlertKind::StalePool {
+            // The mesh cannot observe that a person has repaired these.
+            if matches!(kind, AlertKind::StalePool | AlertKind::RollbackIncomplete) {
                 alert.resolved_at = Some(now);
             }
             kinds.push(kind.name());

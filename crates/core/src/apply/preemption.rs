@@ -4,11 +4,10 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::run_control::may_have_had_effect;
 use super::runs::log_event;
-use crate::model::ids::{RunId, ServiceId, StepId};
-use crate::plan::{Action, Plan, Step, StepRole};
-use crate::state::run::{ExecutionState, Run, RunState};
+use crate::model::ids::{RunId, ServiceId};
+use crate::plan::{Plan, Step};
+use crate::state::run::{Run, RunState};
 use crate::state::{ClusterState, Entity, Service};
 
 /// How long an agent that has not learned of its step's end may still start a call: 5 s after its last answered ping,
@@ -57,45 +56,4 @@ impl ClusterState {
         }
         touched
     }
-
-    /// The steps that this run must undo on behalf of the moves that it ended, even if it never started them itself.
-    /// Those moves fenced or redirected a region that now keeps the writer after all.
-    pub(super) fn inherited_undo_steps(&self, id: &RunId) -> BTreeSet<StepId> {
-        let Some(run) = self.runs.get(id) else { return BTreeSet::new() };
-        let pending = self.pending_undo_before(run);
-        let is_remaining =
-            |step: &&Step| client_facing_undo(step).is_some_and(|undo_entry| pending.contains(&undo_entry));
-        run.plan.steps.iter().filter(is_remaining).map(|step| step.id.clone()).collect()
-    }
-
-    fn pending_undo_before(&self, run: &Run) -> Vec<(String, &Action)> {
-        let was_preempted = |old: &&Run| {
-            old.plan.service == run.plan.service
-                && old.plan.kind.moves()
-                && old.plan.generation < run.plan.generation
-                && matches!(old.state, RunState::Refused { .. })
-                && old.ended_at == Some(run.started_at)
-        };
-        let Some(old) = self.runs.values().find(was_preempted) else { return Vec::new() };
-        let before = self.pending_undo_before(old);
-        let pending = old.plan.steps.iter().filter_map(|step| {
-            let (work, undo_entry) = (old.steps.get(&step.id)?, client_facing_undo(step)?);
-            let is_remaining = match &work.undo {
-                Some(undo) => !matches!(undo.state, ExecutionState::Done | ExecutionState::Skipped { .. }),
-                None => may_have_had_effect(step, &work.forward) || before.contains(&undo_entry),
-            };
-            is_remaining.then_some(undo_entry)
-        });
-        pending.collect()
-    }
-}
-
-/// The resource and undo action of a step that affects clients. Another plan may run the same undo from another region.
-fn client_facing_undo(step: &Step) -> Option<(String, &Action)> {
-    let undo = step.undo.as_ref()?;
-    let affects_clients = matches!(
-        step.action.role(),
-        StepRole::Fence | StepRole::StopRequests | StepRole::Traffic | StepRole::Quiesce | StepRole::Reconfigure
-    );
-    affects_clients.then(|| (undo.resource(&step.region), undo))
 }

@@ -270,6 +270,7 @@ impl ClusterState {
             .map(|step| step.id.to_string())
             .collect();
         let reason = format!("{by} abandoned the rollback: {reason}; not undone: {}", remaining.join(", "));
+        self.alert_on_pending_undo(id);
         self.end_refused(id, None, reason)
     }
 

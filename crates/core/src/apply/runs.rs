@@ -293,7 +293,11 @@ impl ClusterState {
                 service.recheck_readiness_after(run);
                 service.record_protection(run, now);
                 service.record_pools_after(run, now);
+                service.resolve_incomplete_rollback_after(run, now);
             }
+        }
+        if self.runs.get(id).is_some_and(|run| run.state == RunState::Compensated) {
+            self.alert_on_pending_undo(id);
         }
         self.summarize(id);
         Entity::Service(service_id)

@@ -44,6 +44,11 @@ impl Action {
         self.role() == StepRole::TargetPreflight && !self.properties().managed_switchover
     }
 
+    /// Whether one call fences the writer and promotes another database. Its undo is the reverse call.
+    pub fn transfers_writer(&self) -> bool {
+        self.role() == StepRole::Fence && self.properties().managed_switchover
+    }
+
     /// Whether it acts on data that every region writes.
     pub fn is_multi_writer(&self) -> bool {
         self.properties().multi_writer

@@ -97,7 +97,8 @@ pub fn check(
         let read = writer::require_single_writer(service, run, direction, region, now);
         // An agent may see the target open although the run has no step that reads it, or two people have skipped that.
         let is_other = |other: &RegionId| match *other == run.plan.to {
-            true => direction == Direction::Undo && read == GuardDecision::Allow,
+            // The reverse call of a managed switchover fences the target itself.
+            true => direction == Direction::Undo && read == GuardDecision::Allow && !step.action.transfers_writer(),
             false => *other != run.plan.from,
         };
         observed(&|health| health.require_no_writer(service, is_other)).max(read)

@@ -37,7 +37,7 @@ pub(crate) fn predecessors_settled(run: &Run, step: &Step, direction: Direction)
         Direction::Undo => {
             let later = successors(run, &step.id);
             run.steps.get(&step.id).is_some_and(|work| work.forward.open_intent().is_none())
-                && later.iter().all(|id| {
+                && later.iter().chain(writer_transfers_before(run, step)).all(|id| {
                     run.steps.get(id).is_some_and(|work| {
                         work.forward.open_intent().is_none()
                             && work.undo.as_ref().is_none_or(|undo| finished(&undo.state))
@@ -45,6 +45,14 @@ pub(crate) fn predecessors_settled(run: &Run, step: &Step, direction: Direction)
                 })
         }
     }
+}
+
+/// The managed switchovers that are reversed before the undo of `step` opens the old region: until then, the target has
+/// the writer.
+fn writer_transfers_before<'r>(run: &'r Run, step: &'r Step) -> impl Iterator<Item = &'r StepId> {
+    let opens = !step.action.transfers_writer() && step.undo.as_ref().is_some_and(Action::enables_writes);
+    let transfers = run.plan.steps.iter().filter(move |other| opens && other.action.transfers_writer());
+    transfers.map(|transfer| &transfer.id).filter(|transfer| !successors(run, transfer).contains(&step.id))
 }
 
 /// All steps that wait for `id`, directly or not.

@@ -58,6 +58,8 @@ pub enum AlertKind {
     DnsDrift,
     /// A run has left a connection pool paused, or pointed at another server than the writer.
     StalePool,
+    /// A rollback has ended without restoring a throttle, an event source or a cache.
+    RollbackIncomplete,
     /// The service is down, and a rule keeps the mesh from moving it.
     FailoverBlocked,
     /// Mode `notify`: the service is down, and a person moves it.
@@ -101,7 +103,7 @@ pub enum AlertKind {
 }
 
 impl AlertKind {
-    pub const ALL: [Self; 32] = [
+    pub const ALL: [Self; 33] = [
         Self::SecondWriter,
         Self::WriterUnconfirmed,
         Self::LossApproval,
@@ -115,6 +117,7 @@ impl AlertKind {
         Self::FenceDrift,
         Self::DnsDrift,
         Self::StalePool,
+        Self::RollbackIncomplete,
         Self::FailoverBlocked,
         Self::FailoverRecommended,
         Self::Down,
@@ -155,6 +158,7 @@ impl AlertKind {
             Self::CommitsBlocked => "commits-blocked",
             Self::NotSynchronous => "not-synchronous",
             Self::StalePool => "stale-pool",
+            Self::RollbackIncomplete => "rollback-incomplete",
             Self::FailoverBlocked => "failover-blocked",
             Self::FailoverRecommended => "failover-recommended",
             Self::Down => "down",
@@ -193,6 +197,7 @@ impl AlertKind {
             | Self::CommitsBlocked
             | Self::NotSynchronous
             | Self::StalePool
+            | Self::RollbackIncomplete
             | Self::FailoverBlocked
             | Self::Outage
             | Self::RollbackBlocked
@@ -228,6 +233,7 @@ impl AlertKind {
             | Self::CommitsBlocked
             | Self::NotSynchronous
             | Self::StalePool
+            | Self::RollbackIncomplete
             | Self::FailoverBlocked
             | Self::Outage
             | Self::RollbackBlocked

@@ -5,6 +5,7 @@
 //! unusable since before the run. The mesh checks each of them once, so a later failure does not count.
 
 use mesh_core::plan::{Direction, PlanKind};
+use mesh_core::state::alert::AlertKind;
 
 use super::{Call, ConditionTimer, Round, Violation, Violations};
 use crate::setup::{ORDERS, region_of};
@@ -21,7 +22,8 @@ pub struct Checker {
     unusable: [[ConditionTimer; Resource::ALL.len()]; 3],
     /// By source and target: the global table is too far behind, and the target can read that.
     lagging: [[ConditionTimer; 3]; 3],
-    /// People have skipped a step, named a writer or restored a backup, so a region may serve without its steps.
+    /// People have skipped a step, named a writer, restored a backup or claimed to have completed a rollback, so a region
+    /// may serve without its steps.
     is_overruled: bool,
 }
 
@@ -52,6 +54,8 @@ impl Checker {
 
     pub fn record_round(&mut self, round: &Round<'_>, violations: &mut Violations) {
         let (world, application) = (round.world, &round.world.applications[ORDERS]);
+        let alert = round.enabled_service(ORDERS).and_then(|it| it.alerts.get(&AlertKind::RollbackIncomplete));
+        self.is_overruled |= alert.is_some_and(|alert| alert.acknowledged_by.is_some());
         if self.is_overruled || !world.setup.has_resources() {
             return;
         }

@@ -86,11 +86,19 @@ fn report(cluster: &ClusterState, service: &Service, last: Option<Rc<LastKnownSt
     let (version, generation, active) = (service.version, service.generation, service.active.clone());
     let plan = service.current_run.as_ref().map(|run| &cluster.runs[run].plan);
     let moving_to = plan.filter(|plan| plan.kind.moves() && plan.to != active).map(|plan| plan.to.clone());
+    let second_writer = mesh_core::controller::readiness::second_writer(service).cloned();
     let is_current = |snapshot: &Rc<LastKnownState>| {
-        (snapshot.version, snapshot.generation, &snapshot.active, &snapshot.moving_to)
-            == (version, generation, &active, &moving_to)
+        (snapshot.version, snapshot.generation, &snapshot.active, &snapshot.moving_to, &snapshot.second_writer)
+            == (version, generation, &active, &moving_to, &second_writer)
     };
     last.filter(is_current).unwrap_or_else(|| {
-        Rc::new(LastKnownState { manifest: service.manifest.clone(), version, active, generation, moving_to })
+        Rc::new(LastKnownState {
+            manifest: service.manifest.clone(),
+            version,
+            active,
+            generation,
+            moving_to,
+            second_writer,
+        })
     })
 }

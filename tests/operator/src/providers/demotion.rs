@@ -24,6 +24,7 @@ pub fn observe(world: &World, job: &Job, step: &PostgresStep, has_host: bool) ->
         PostgresStep::Fence { .. } if is_demoted => Some(satisfied_with(&StepOutput {
             timeline: Some(local.timeline),
             last_lsn: Some(local.writes.count()),
+            wal_digest: local.wal_digest(local.writes.count()),
             demoted: true,
             ..StepOutput::default()
         })),

@@ -40,6 +40,7 @@ pub fn observe(world: &World, job: &Job, step: &PostgresStep, accepted: bool) ->
         PostgresStep::Fence { .. } if local.fenced && is_ours => satisfied_with(&StepOutput {
             timeline: Some(local.timeline),
             last_lsn: Some(local.writes.count()),
+            wal_digest: local.wal_digest(local.writes.count()),
             ..StepOutput::default()
         }),
         PostgresStep::Fence { .. } => done_if(false),
@@ -112,7 +113,8 @@ pub fn call(world: &mut World, job: &Job, step: &PostgresStep) {
 
 fn observe_catch_up(local: &Database, job: &Job) -> ResourceObservation {
     let Some((timeline, last)) = fenced(job) else { return pending("waits for the read-back of the fence") };
-    match local.source {
+    let digests = local.wal_digest(last).zip(fence_output(job).and_then(|output| output.wal_digest));
+    let observed = match local.source {
         None if local.promoted_at_position >= last && local.timeline > timeline => {
             satisfied_with(&StepOutput { standalone: true, ..StepOutput::default() })
         }
@@ -120,6 +122,12 @@ fn observe_catch_up(local: &Database, job: &Job) -> ResourceObservation {
         Some(_) if local.timeline > timeline => blocked("another server was promoted"),
         Some(_) if local.timeline == timeline && local.writes.count() >= last => done_if(true),
         Some(_) => pending("the replica is behind"),
+    };
+    let is_satisfied = matches!(observed, ResourceObservation::Satisfied { .. });
+    if is_satisfied && digests.is_some_and(|(own, fenced)| own != fenced) {
+        blocked("the WAL differs")
+    } else {
+        observed
     }
 }
 
@@ -151,9 +159,12 @@ fn was_replica(job: &Job) -> bool {
 
 /// The timeline and the end of the log that this run's fence read back.
 fn fenced(job: &Job) -> Option<(u32, u64)> {
+    fence_output(job).and_then(|output| output.timeline.zip(output.last_lsn))
+}
+
+fn fence_output(job: &Job) -> Option<StepOutput> {
     let (_, read_back) = job.evidence.iter().find(|(step, _)| step.as_str().starts_with(PostgresStep::FENCE))?;
-    let output = StepOutput::parse(read_back);
-    output.timeline.zip(output.last_lsn)
+    Some(StepOutput::parse(read_back))
 }
 
 pub fn server(instance: &PostgresInstance) -> usize {

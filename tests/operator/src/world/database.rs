@@ -49,6 +49,12 @@ impl Database {
         self.is_running() && self.source.is_none() && (!self.fenced || self.old_sessions)
     }
 
+    /// Identifies the last write before a position. `None` if the server has not reached it.
+    pub fn wal_digest(&self, position: u64) -> Option<String> {
+        let mut writes = (1..).zip(self.writes.numbers());
+        writes.find(|(at, _)| *at == position).map(|(_, write)| write.to_string())
+    }
+
     pub fn promote(&mut self) {
         self.former_source = self.source.take().filter(|_| !self.orphaned);
         self.promoted_at_position = self.writes.count();

@@ -19,6 +19,10 @@ impl Writes {
         self.0.iter().map(|word| u64::from(word.count_ones())).sum()
     }
 
+    pub fn numbers(&self) -> impl Iterator<Item = usize> {
+        (0..WRITES_MAX).filter(|write| self.0[write / 64] & (1 << (write % 64)) != 0)
+    }
+
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }

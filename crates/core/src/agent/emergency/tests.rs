@@ -10,7 +10,14 @@ const NOW: u64 = 1_000_000;
 const ROUNDS_MAX: u64 = 3_000;
 
 fn last_known() -> LastKnownState {
-    LastKnownState { manifest: shop(), version: 3, active: region(EAST), generation: Generation(5), moving_to: None }
+    LastKnownState {
+        manifest: shop(),
+        version: 3,
+        active: region(EAST),
+        generation: Generation(5),
+        moving_to: None,
+        second_writer: None,
+    }
 }
 
 fn order(state: &LastKnownState) -> EmergencyOrder {

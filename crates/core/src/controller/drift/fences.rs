@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::readings::{FenceReading, fresh_for, is_incomplete, latest};
+use super::readings::{FenceReading, changed_at, fresh_for, is_incomplete, latest};
 use super::regions::{claimed_by, fence_blocker, writer};
 use super::{alert_kind, has_run, is_down, open_alert, record_drift, resolve_alert, watched_fences};
 use crate::health::signal::{FenceState, Reading};
@@ -250,7 +250,10 @@ impl FenceMonitor<'_> {
                 .then(|| resolve_alert(service, kind));
         }
         if !fences.iter().all(|fence| self.latest(fence).is_some_and(|reading| reading.state == FenceState::Fenced)) {
-            return (is_acknowledged && evidence.now.since(evidence.leader_since) >= longest)
+            // A new leader and a step on the resource both discard the readings, and agents need time for new ones.
+            let changes = fences.iter().map(|fence| changed_at(self.cluster, service, fence));
+            let discarded_at = changes.fold(evidence.leader_since, Ord::max);
+            return (is_acknowledged && evidence.now.since(discarded_at) >= longest)
                 .then(|| resolve_alert(service, kind));
         }
         let summary = match (kind == AlertKind::SecondWriter, alert.is_in_phase(DriftPhase::NoWriter)) {

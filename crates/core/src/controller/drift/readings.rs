@@ -89,7 +89,7 @@ pub(super) fn is_incomplete(cluster: &ClusterState, service: &Service, fence: &S
 }
 
 /// When the fence's resource was last changed by a step, or named by a manifest.
-fn changed_at(cluster: &ClusterState, service: &Service, fence: &Step) -> Timestamp {
+pub(super) fn changed_at(cluster: &ClusterState, service: &Service, fence: &Step) -> Timestamp {
     let resource = &fence.action.resource(&fence.region);
     let end_times = runs(cluster, service).flat_map(|run| {
         // Repeating a fence that was just repeated does no harm, and pages nobody again.
@@ -97,7 +97,7 @@ fn changed_at(cluster: &ClusterState, service: &Service, fence: &Step) -> Timest
         let changes = move |step: &&Step| step.action.mutates() && step.action.resource(&step.region) == *resource;
         let steps = run.plan.steps.iter().filter(changes).filter_map(|step| run.steps.get(&step.id));
         let executions = steps.flat_map(|step| std::iter::once(&step.forward).chain(&step.undo));
-        executions.filter_map(move |work| Some(work.ended_at?.plus(margin)))
+        executions.filter(|work| !work.intents.is_empty()).filter_map(move |work| Some(work.ended_at?.plus(margin)))
     });
     end_times.fold(service.applied_at, Timestamp::max)
 }
