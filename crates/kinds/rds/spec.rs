@@ -150,7 +150,8 @@ impl Rds {
             },
             IamStatement {
                 name: "KeepWhatAClosedDatabaseHas",
-                actions: &["rds:CreateDBSnapshot"],
+                // With `CopyTagsToSnapshot`, RDS tags the snapshot in the caller's name.
+                actions: &["rds:AddTagsToResource", "rds:CreateDBSnapshot"],
                 resources: vec![database(region, local), snapshot],
             },
             IamStatement {

@@ -147,13 +147,14 @@ impl RdsClient {
         Err(ReadError::Unreadable(format!("{operation}: {instance} has more than {EVENT_PAGES_MAX} pages of events")))
     }
 
+    /// RDS always changes security groups at once. `ApplyImmediately` would also start every change that waits for the
+    /// maintenance window, such as an engine upgrade (RDS User Guide, "Modifying an Amazon RDS DB instance").
     pub(crate) async fn set_security_groups(&self, instance: &str, groups: &BTreeSet<String>) -> CallResult {
         let result = self
             .0
             .modify_db_instance()
             .db_instance_identifier(instance)
             .set_vpc_security_group_ids(Some(groups.iter().cloned().collect()))
-            .apply_immediately(true)
             .send()
             .await;
         match result {

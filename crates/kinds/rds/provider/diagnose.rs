@@ -167,7 +167,7 @@ fn check_status(subject: &str, observed: &Instance) -> Option<Diagnostic> {
 fn unfence_hint(Expected { region, declared, .. }: &Expected<'_>) -> String {
     format!(
         "if it should serve, unfence it: aws rds modify-db-instance --region {region} --db-instance-identifier \
-         {} --vpc-security-group-ids {} --apply-immediately",
+         {} --vpc-security-group-ids {}",
         declared.instance,
         declared.security_groups.iter().map(String::as_str).collect::<Vec<_>>().join(" ")
     )

@@ -14,17 +14,19 @@ use super::{Availability, availability, blocked_as_stuck, pending_transition, re
 /// Enough for ten minutes at one point per minute, plus the newest points at a period of one second.
 const POINTS_MAX: usize = 32;
 
-/// Whether the instance is standalone and serving.
+/// Whether the instance is standalone and serving. RDS reboots it, and then takes a full backup, which lasts minutes and
+/// stops no client. While it is `modifying`, the reboot may still be ahead.
 pub(super) fn is_done(instance: &Instance) -> bool {
-    matches!((availability(instance), &instance.source), (Availability::Ready, None))
+    instance.source.is_none()
+        && (matches!(availability(instance), Availability::Ready) || instance.status == "backing-up")
 }
 
 /// `lag` is the lag that was published while the instance was a replica.
 pub(super) fn observe(instance: &Instance, lag: &[LagPoint], accepted: bool) -> ResourceObservation {
     match (availability(instance), &instance.source) {
         (Availability::Stuck, _) => blocked_as_stuck(instance),
-        (Availability::Transitioning, _) => pending_transition(instance),
-        (Availability::Ready, Some(source)) => ready(
+        (Availability::Transitioning, _) if !is_done(instance) => pending_transition(instance),
+        (Availability::Ready | Availability::Transitioning, Some(source)) => ready(
             &json!({
                 "source": source,
                 "status": instance.status,
@@ -32,7 +34,7 @@ pub(super) fn observe(instance: &Instance, lag: &[LagPoint], accepted: bool) -> 
             }),
             accepted,
         ),
-        (Availability::Ready, None) => {
+        (Availability::Ready | Availability::Transitioning, None) => {
             let output = StepOutput { replica_lag: newest(lag), ..StepOutput::default() };
             let read_back = json!({
                 "source": null,

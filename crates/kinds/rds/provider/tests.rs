@@ -207,11 +207,13 @@ fn an_externally_lifted_fence_blocks_the_reboot() {
 }
 
 #[test]
-fn a_promotion_is_done_when_the_instance_is_available_without_a_source() {
+fn a_promotion_is_done_when_the_instance_serves_without_a_source() {
     for (current, expected) in [
         (instance("available"), "satisfied"),
         (instance("modifying"), "pending"),
-        (instance("backing-up"), "pending"),
+        (instance("backing-up"), "satisfied"),
+        (replica("backing-up"), "pending"),
+        (instance("modify-failed"), "blocked"),
         (replica("available"), "ready"),
         (replica("modifying"), "pending"),
         (replica("failed"), "blocked"),

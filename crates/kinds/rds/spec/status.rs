@@ -19,7 +19,7 @@ pub enum DbStatus {
 /// For an instance whose storage is being worked on. AWS gives no bound; most take hours.
 pub const BUSY_DURATION_TEXT: &str = "hours, at most about a day";
 
-const STATUSES: [(&str, DbStatus); 34] = [
+const STATUSES: [(&str, DbStatus); 35] = [
     ("available", DbStatus::Available),
     ("backing-up", DbStatus::Changing),
     ("configuring-associations", DbStatus::Changing),
@@ -39,6 +39,7 @@ const STATUSES: [(&str, DbStatus); 34] = [
     ("incompatible-restore", DbStatus::Stuck),
     ("insufficient-capacity", DbStatus::Stuck),
     ("maintenance", DbStatus::Down),
+    ("modify-failed", DbStatus::Stuck),
     ("modifying", DbStatus::Changing),
     ("moving-to-vpc", DbStatus::Changing),
     ("rebooting", DbStatus::Down),

@@ -35,7 +35,7 @@ pub enum RdsStep {
     /// Waits until the replica reports no lag, measured after the fence.
     #[serde(rename = "rds-await-caught-up")]
     AwaitCaughtUp { instance: String },
-    /// PromoteReadReplica, until the instance is available and has no source.
+    /// PromoteReadReplica, until the instance serves and has no source.
     #[serde(rename = "rds-promote")]
     Promote { instance: String, backup_retention_days: u32 },
     /// ModifyDBInstance: automated backups on, as failback needs.
@@ -249,7 +249,7 @@ impl StepSpec for RdsStep {
             }
             Self::Reboot { .. } => "a restart event later than the fence, and the instance is available",
             Self::AwaitCaughtUp { .. } => "a lag of zero, measured after the fence",
-            Self::Promote { .. } => "the instance is available and names no source",
+            Self::Promote { .. } => "the instance is available or backing up, and names no source",
             Self::SetBackupRetention { .. } => "this retention period is in effect",
             Self::Snapshot { .. } => "the snapshot is available",
             Self::AwaitLag { .. } => "the instance is available and replicates, and its lag is within the limit",

@@ -1,5 +1,6 @@
 //! Each mutating call with each way to fail: the run ends right and every effect happens once.
 
+use mesh_core::state::run::{ExecutionState, Run};
 use mesh_suite::Harness;
 use mesh_suite::harness::describe;
 
@@ -43,4 +44,16 @@ async fn a_call_that_was_lost_is_repeated() {
 #[tokio::test]
 async fn a_call_whose_reply_was_lost_is_read_back_and_not_repeated() {
     every_call_fails_once("timeout-applied").await;
+}
+
+#[tokio::test]
+async fn traffic_moves_during_the_first_backup_of_the_promoted_instance() {
+    let harness = Harness::start().await;
+    harness.post("settings", &serde_json::json!({ "backing_up_ms": 3_600_000 })).await;
+    let is_done = |run: &Run, prefix: &str| {
+        run.steps.iter().any(|(id, work)| id.as_str().starts_with(prefix) && work.forward.state == ExecutionState::Done)
+    };
+    let run = harness.begin_failover().await;
+    let run = harness.until(&run, "a record has moved", |run| is_done(run, "route53-replace")).await;
+    assert!(!is_done(&run, "rds-backup-retention"), "the backup has not ended: {}", describe(&run));
 }
