@@ -245,7 +245,8 @@ pub struct FenceRun {
 /// Writes that the old region accepted and that its successor does not have.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LostWrites {
-    /// The failover that left them, or the run that found them. Without a run, `SERVICE-open-REGION`.
+    /// The failover that left them, or the run that found them. Without a run, `SERVICE-open-REGION`, and
+    /// `SERVICE-retained-N` once the region has another database.
     pub run: RunId,
     pub region: RegionId,
     /// The successor has all writes up to this time. `None` if that was never measured.

@@ -82,7 +82,8 @@ impl ClusterState {
         touched
     }
 
-    /// Call it when `step` is done. Returns the service if the run has now seen all databases of a former writer as replicas.
+    /// Call it when `step` is done. Records that the run has replaced a database of its target, or has seen all of
+    /// them as replicas. Returns the service if it has changed.
     pub(super) fn record_rejoined(&mut self, id: &RunId, step: &Step) -> Option<Entity> {
         let run = self.runs.get(id)?;
         let confirms_replica = |step: &Step| step.action.checks_replica() || confirms_standby(run, step);
@@ -92,9 +93,11 @@ impl ClusterState {
         };
         let are_replicas =
             confirms_replica(step) && run.plan.steps.iter().filter(|it| confirms_replica(it)).all(is_replica);
-        let service = self.services.get_mut(&run.plan.service).filter(|_| are_replicas)?;
-        let is_new = service.authority.contains_key(&run.plan.to) && service.rejoined.insert(run.plan.to.clone());
-        is_new.then(|| Entity::Service(run.plan.service.clone()))
+        let is_replaced = step.action.role() == StepRole::Rebuild && run.rebuilding_region() == Some(&step.region);
+        let (service, to) = (self.services.get_mut(&run.plan.service)?, &run.plan.to);
+        let has_retained = (is_replaced || are_replicas) && service.retain_unfenced_writes(to);
+        let has_rejoined = are_replicas && service.authority.contains_key(to) && service.rejoined.insert(to.clone());
+        (has_retained || has_rejoined).then(|| Entity::Service(run.plan.service.clone()))
     }
 
     /// The service serves from the target of this run.

@@ -107,8 +107,22 @@ impl Service {
         self.lost_writes.retain(|lost| !is_adopted(lost));
     }
 
+    /// The database that accepted those writes was replaced, so a move to its region no longer adopts them. Their entry
+    /// gets a name of its own. Returns whether there was one.
+    pub(super) fn retain_unfenced_writes(&mut self, region: &RegionId) -> bool {
+        let (open, retained) = (self.unfenced_entry_id(region), self.entry_id(&format!("retained-{}", self.intent)));
+        let entry = self.lost_writes.iter_mut().find(|lost| Some(&lost.run) == open.as_ref());
+        let Some((lost, retained)) = entry.zip(retained) else { return false };
+        lost.run = retained;
+        true
+    }
+
     fn unfenced_entry_id(&self, region: &RegionId) -> Option<RunId> {
-        let name = format!("{}-open-{region}", self.manifest.service);
+        self.entry_id(&format!("open-{region}"))
+    }
+
+    fn entry_id(&self, suffix: &str) -> Option<RunId> {
+        let name = format!("{}-{suffix}", self.manifest.service);
         // A name that is too long loses its beginning.
         let fits = |start: usize| RunId::new(name.get(start..)?).ok();
         (0..name.len()).find_map(fits)

@@ -41,11 +41,11 @@ fn check_removable(service: &Service, now: Timestamp) -> Result<(), Refusal> {
              shows what it waits for"
         )));
     }
-    if let Some(remaining_secs) = service.unresolved_lost_writes().next() {
+    if let Some(lost) = service.unresolved_lost_writes().next() {
         return Err(precondition(format!(
             "the record of the lost writes of {} in {} would be deleted: review them, resolve the entry with \
              `meshctl run resolve {}`, then remove {id}",
-            remaining_secs.run, remaining_secs.region, remaining_secs.run
+            lost.run, lost.region, lost.run
         )));
     }
     if service.manifest.fence.is_leased() {

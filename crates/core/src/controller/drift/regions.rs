@@ -3,7 +3,7 @@
 use crate::controller::engine::blocked_until;
 use crate::model::ids::RegionId;
 use crate::model::time::Timestamp;
-use crate::plan::{Direction, PlanKind, Step};
+use crate::plan::{Direction, Step};
 use crate::state::run::{ExecutionState, Run, RunState};
 use crate::state::{ClusterState, Service};
 
@@ -19,7 +19,7 @@ pub(super) fn claimed_by<'f>(cluster: &'f ClusterState, service: &Service, regio
     cluster.mutating_run(service).filter(|run| {
         // A rebuild is often blocked because the database is unfenced.
         let is_blocked = matches!(run.state, RunState::Blocked { .. });
-        let rebuilds = matches!(run.plan.kind, PlanKind::Reprotect | PlanKind::Rejoin) && run.plan.to == *region;
+        let rebuilds = run.rebuilding_region() == Some(region);
         let is_involved = run.plan.from == *region || run.plan.to == *region;
         (run.plan.kind.moves() && is_involved && !has_promoted(run))
             || (rebuilds && !is_blocked && !awaits_older_call(cluster, service, run))
