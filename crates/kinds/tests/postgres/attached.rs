@@ -83,6 +83,7 @@ async fn the_standby_that_lacks_synchronous_commits_is_refused_and_follows_the_o
     mesh.preflight(EAST, NORTH).await;
     mesh.promote(EAST, NORTH).await;
     assert_eq!(mesh.reprotect(WEST, NORTH).await["how"], "follow");
+    until_replayed(&north, &pair.replica).await;
     assert_eq!(Pair::stored_ids(&pair.replica).await.0.len(), 40);
 }
 

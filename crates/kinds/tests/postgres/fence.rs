@@ -15,11 +15,17 @@ async fn a_fence_stops_an_active_writer() {
     assert_eq!(read_back["sessions"].as_u64(), Some(0));
     let count = "SELECT count(*) FROM ledger";
     let at_the_fence = harness.pair.primary.value(count).await.expect("it answers");
-    let (acknowledged, refused) = (writer.acknowledged().0.len(), writer.refused());
+    // Until its first failure, the writer may still record a reply from before the fence.
+    let cut_off = async {
+        while writer.refused() == 0 {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(60), cut_off).await.expect("the writer was cut off");
+    let acknowledged = writer.acknowledged().0.len();
     tokio::time::sleep(Duration::from_millis(500)).await;
     assert_eq!(writer.acknowledged().0.len(), acknowledged, "nothing is acknowledged after the read-back");
     assert_eq!(harness.pair.primary.value(count).await.expect("it answers"), at_the_fence);
-    assert!(refused > 0, "the writer was cut off");
     assert!(harness.pair.primary.connect(APP).await.is_err(), "no new session of an application");
 }
 

@@ -31,6 +31,10 @@ async fn a_killed_primary_rejoins_by_pg_rewind_and_takes_over_again() {
     harness.pair.replica.thaw();
     run.promote().await;
     writer.until_written_at(harness.pair.replica.address()).await;
+    // Ids ascend, and the writer has moved on, so the first ones are all that the killed primary acknowledged.
+    let before_kill = writer.acknowledged().0.into_iter().take(writer.acknowledged_by(harness.pair.primary.address()));
+    let promoted = Pair::stored_ids(&harness.pair.replica).await;
+    let unreplicated: Vec<u64> = before_kill.filter(|id| !promoted.0.contains(id)).collect();
     run.providers = providers(&harness.credentials, rejoin_config(&harness).await).await;
     let rejoined = run.rejoin().await;
     assert_eq!(rejoined["how"].as_str(), Some("pg_rewind"));
@@ -41,8 +45,8 @@ async fn a_killed_primary_rejoins_by_pg_rewind_and_takes_over_again() {
     writer.until_written_at(harness.pair.primary.address()).await;
     let acknowledged = writer.stop();
     let retained = Pair::stored_ids(&harness.pair.primary).await;
-    let lost: Vec<&u64> = acknowledged.0.difference(&retained.0).collect();
-    assert!(lost.len() <= 1, "only what was lost with the killed primary: {lost:?}");
+    let lost: Vec<u64> = acknowledged.0.difference(&retained.0).copied().collect();
+    assert_eq!(lost, unreplicated, "only the rows that the killed primary had not replicated are lost");
     assert_eq!(harness.pair.primary.value("SELECT pg_is_in_recovery()").await.expect("it answers"), "f");
 }
 

@@ -3,6 +3,7 @@
 use mesh_provider_api::Probes;
 
 use super::harness::Harness;
+use super::planned::until_replayed;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_primary_and_its_replica_have_as_many_rows_and_one_that_is_cut_off_has_fewer() {
@@ -10,14 +11,8 @@ async fn a_primary_and_its_replica_have_as_many_rows_and_one_that_is_cut_off_has
     let primary = &harness.pair.primary;
     primary.sql("CREATE TABLE public.orders AS SELECT generate_series(1, 1000) AS id").await.expect("made");
     let counted = async || harness.providers.count(&harness.replica(), Some("public.orders")).await;
-    let mut last = Err("nothing was counted".to_owned());
-    for _ in 0..50 {
-        last = counted().await;
-        if last == Ok((1000, 1000)) {
-            break;
-        }
-    }
-    assert_eq!(last, Ok((1000, 1000)));
+    until_replayed(primary, &harness.pair.replica).await;
+    assert_eq!(counted().await, Ok((1000, 1000)));
     assert_eq!(
         harness.providers.count(&harness.replica(), Some("orders")).await,
         Ok((1000, 1000)),

@@ -95,7 +95,8 @@ async fn a_backup_is_no_standby() {
     let received = harness.pair.directory.path().join("received");
     std::fs::create_dir(&received).expect("a directory");
     std::fs::set_permissions(&received, std::fs::Permissions::from_mode(0o777)).expect("the server's user may write");
-    let end = harness.pair.primary.value("SELECT pg_current_wal_lsn() + 1").await.expect("it answers");
+    // Beyond the WAL that an idle server writes, which would end the backup before the preflight check.
+    let end = harness.pair.primary.value("SELECT pg_current_wal_lsn() + 1000000").await.expect("it answers");
     let (host, port, directory) = (replica.host.to_string(), replica.port.to_string(), received.display().to_string());
     std::thread::scope(|scope| {
         let backup = scope.spawn(|| {
@@ -106,7 +107,7 @@ async fn a_backup_is_no_standby() {
             tokio::runtime::Handle::current().block_on(async {
                 until(replica, "SELECT count(*) FROM pg_stat_replication WHERE state = 'streaming'", "1").await;
                 let warnings = harness.run(1).preflight().await["warnings"].to_string();
-                harness.pair.primary.sql("INSERT INTO ledger VALUES (1)").await.expect("written");
+                harness.pair.primary.sql("INSERT INTO ledger SELECT generate_series(1, 20000)").await.expect("written");
                 warnings
             })
         });

@@ -180,6 +180,8 @@ async fn a_lost_region_s_database_moves_automatically_and_fails_back_with_one_wr
     orders.move_leader_to(PRIMARY).await.unwrap_or_else(|reason| panic!("{reason}"));
     orders.until_healthy().await.unwrap_or_else(|reason| panic!("{reason}"));
     let before = orders.application(PRIMARY).writer.acknowledged();
+    let newest = before.0.last().expect("the application has written");
+    orders.pair.replica.until(&format!("SELECT count(*) FROM ledger WHERE id = {newest}"), "1").await;
     let cut = Instant::now();
     orders.isolate(PRIMARY);
     orders.application(STANDBY).writer.until(|written| written.len() >= WRITES).await;
@@ -195,9 +197,7 @@ async fn a_lost_region_s_database_moves_automatically_and_fails_back_with_one_wr
     let run = orders.newest_run().await.expect("it moved");
     let run = until_done(&orders, &run).await;
     assert!(matches!(run.cause, RunCause::Automatic { .. }), "{:?}", run.cause);
-    let lost = missing(&before, &orders.pair.replica).await;
-    // What was in flight when the region was cut off; an application writes a row every 5 ms.
-    assert!(lost.len() < 50, "{} of {} writes before the cut are missing", lost.len(), before.0.len());
+    assert_eq!(missing(&before, &orders.pair.replica).await, [0u64; 0], "replicated before the cut, and lost");
     let stored = Pair::stored_ids(&orders.pair.replica).await;
     assert!(
         !orders.application(STANDBY).writer.acknowledged().0.is_disjoint(&stored.0),

@@ -66,10 +66,11 @@ async fn forward(mut client: TcpStream, server: SocketAddr, fault: Arc<Fault>) {
                     return;
                 }
                 if loses {
+                    // Counted first: the client may finish its step on another connection before this reply arrives.
+                    fault.fired.fetch_add(1, Ordering::SeqCst);
                     // The client's side breaks at once; the server is read until it has answered, so that it surely acted.
                     drop(client);
                     let _ = server.read(&mut from_server).await;
-                    fault.fired.fetch_add(1, Ordering::SeqCst);
                     return;
                 }
             }
