@@ -26,6 +26,7 @@ if [ "$(id -u)" = 0 ] && command -v apt-get >/dev/null; then
   need /usr/bin/curl curl "the steps that run it"
   need ip iproute2 "the tests of regions far apart"
   need haproxy haproxy "the test of the proxy that asks for the lease"
+  need jq jq "the test of the documented commands for ECS"
   need promtool prometheus "promtool's checks of the metrics and the alert rules"
   need '/usr/lib/postgresql/*/bin/initdb' postgresql "the tests with real servers (it creates no cluster), and the steps that run psql"
   need /usr/sbin/pgbouncer pgbouncer "the switchovers through a connection pool"

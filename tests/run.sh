@@ -69,6 +69,7 @@ background simulations nice -n 19 tests/simulations.sh
 if [ -x "$venv/bin/pytest" ]; then
   command -v terraform >/dev/null || skip 'the plan of deploy/terraform, and `meshctl tools terraform` with the real program, need terraform'
   command -v haproxy >/dev/null || skip "the test of the proxy that asks for the lease needs haproxy (Debian: haproxy)"
+  command -v jq >/dev/null || skip "the test of the documented commands for ECS needs jq (Debian: jq)"
   command -v promtool >/dev/null || skip "playing the alert rules needs promtool (Debian: prometheus)"
   command -v chromedriver >/dev/null || skip "the web page in a real browser needs Chromium (Debian: chromium-driver)"
   background python tests/python.sh "$venv" "$target/debug"

@@ -1,5 +1,5 @@
 """docs/start/install.md and docs/start/aws.md, command by command, as a reader would paste them into one shell; then
-docs/admin/upgrade.md and the new root CA of docs/admin/certificates.md, on the same hosts.
+docs/admin/upgrade.md and the new CAs of docs/admin/certificates.md, on the same hosts.
 
 The three hosts are directories with an address of the loopback network each. `ssh`, `scp` and `systemctl` are small
 programs that act there; the commands themselves, the units' command lines and the daemons are the real ones. In AWS's
@@ -14,10 +14,10 @@ import subprocess
 
 import pytest
 
-ROOT = pathlib.Path(__file__).resolve().parents[2]
+from manual import ROOT, blocks, commands
+
 BINARIES = pathlib.Path(os.environ["MESH_BINARIES"])
-DOCS = ROOT / "docs"
-PAGES = ["start/install.md", "start/aws.md", "admin/deployment.md"]
+PAGES = ["docs/start/install.md", "docs/start/aws.md"]
 WITHIN = 300
 UNTIL_AGENTS_ARE_IN = "until [ $(meshctl status | grep -cE '^  (use1|usw2|euc1)-a .*(connected|via)') = 3 ]; do sleep 0.2; done"
 
@@ -25,7 +25,7 @@ SHIMS = {
     # The programs are built.
     "cargo": 'case "$*" in "build --locked --release"*) ;; *) exit 64 ;; esac',
     "sudo": '[ "$1" != -u ] || shift 2; exec "$@"',
-    "scp": '[ "$1 $2" = "-q -r" ] && cp -r "$3" "$SITE/${4%%:*}/${4#*:}"',
+    "scp": '[ "$1" = -q ] && to=${!#} && cp "${@:2:$#-2}" "$SITE/${to%%:*}/${to#*:}"',
     "ssh": r"""
 [ "$1" != -n ] || { shift; exec </dev/null; }
 host=$1; shift; cd "$SITE/$host"
@@ -61,17 +61,6 @@ case $1 in
     for unit in "$@"; do kill -0 "$(cat "$SITE/$(basename "$PWD")/root/$unit.pid")" && echo active || echo failed; done ;;
 esac""",
 }
-
-
-def blocks(page):
-    """(language, text) of each code block; `sh aws` needs an account."""
-    return re.findall(r"^```(\w+(?: \w+)?)\n(.*?)^```$", page, re.S | re.M)
-
-
-def commands(page, heading):
-    """The code blocks of one section of a page."""
-    section = (DOCS / page).read_text().split(f"\n## {heading}\n")[1].split("\n## ")[0]
-    return [text for _, text in blocks(section)]
 
 
 def matches(expected, said):
@@ -135,29 +124,32 @@ def test_every_command_of_the_page_runs_and_says_what_the_page_says(site):
     tmp_path, env = site
     shell = Shell(tmp_path / "repository", env)
     net = f"127.{random.randrange(1, 255)}.{random.randrange(1, 255)}"
+    for number in (1, 2, 3):
+        (tmp_path / "site" / f"{net}.{number}").mkdir()
     said = ""
-    for language, text in blocks("".join((DOCS / page).read_text() for page in PAGES)):
-        for number in (1, 2, 3):
-            text = text.replace(f"10.{number}.0.10", f"{net}.{number}")
-            (tmp_path / "site" / f"{net}.{number}").mkdir(exist_ok=True)
+    for language, text in blocks("".join((ROOT / page).read_text() for page in PAGES)):
+        text = with_addresses(text, net)
         if language == "sh":
             said = shell.run(text)
             fill(tmp_path / "repository" / "shop.yaml")
             if "admin cluster init" in text:
                 # The reader takes longer to read on than the agents to come in.
                 shell.run(UNTIL_AGENTS_ARE_IN)
-        elif language == "sh aws":
-            subprocess.run(["bash", "-n"], input=text, text=True, check=True)
         else:
             assert language == "text", language
             assert matches(text, said), f"expected:\n{text}\nsaid:\n{said}"
     upgrade_and_replace_the_root(shell, tmp_path)
+    renew_the_issuing_ca(shell, tmp_path, net)
+
+
+def with_addresses(text, net):
+    return re.sub(r"10\.([123])\.0\.10", rf"{net}.\1", text)
 
 
 def upgrade_and_replace_the_root(shell, tmp_path):
     """One round of restarts serves both."""
-    install, restart = commands("admin/upgrade.md", "Rolling upgrade")
-    trust_both, issue, trust_new, give_issuing = commands("admin/certificates.md", "Replacing the root CA")
+    install, restart = commands("docs/admin/upgrade.md", "Rolling upgrade")
+    trust_both, issue, trust_new, give_issuing = commands("docs/admin/certificates.md", "Replacing the root CA")
     roots = sorted((tmp_path / "site").glob("*/root"))
 
     def processes():
@@ -173,6 +165,19 @@ def upgrade_and_replace_the_root(shell, tmp_path):
     for root in roots:
         for name in ("ca.pem", "issuing.pem", "issuing.key"):
             assert (root / "etc/mesh" / name).read_bytes() == (tmp_path / "repository/new-pki" / name).read_bytes()
+
+
+def renew_the_issuing_ca(shell, tmp_path, net):
+    renew, reissue = commands("docs/admin/certificates.md", "Renew the issuing CA")
+    pki = tmp_path / "repository/new-pki"
+    before = (pki / "issuing.pem").read_text()
+    shell.run(with_addresses(renew + reissue, net).replace("DIR", pki.name))
+    issuing = (pki / "issuing.pem").read_text()
+    assert issuing != before
+    hosts = [tmp_path / f"site/{net}.{number}/root/etc/mesh" for number in (1, 2, 3)]
+    for chain in [*(host / "issuing.pem" for host in hosts), hosts[0] / "use1-a.pem", pki / "ann.pem"]:
+        assert issuing in chain.read_text(), chain
+    shell.run(f"cp new-pki/ann.pem new-pki/ann.key ~/.config/mesh/\n{UNTIL_AGENTS_ARE_IN}")
 
 
 def fill(draft):

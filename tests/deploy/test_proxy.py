@@ -5,11 +5,15 @@ import pathlib
 import shutil
 import signal
 import socket
+import socketserver
+import ssl
 import subprocess
 import threading
 import time
 
 import pytest
+
+import manual
 
 EXAMPLE = pathlib.Path(__file__).resolve().parents[2] / "examples" / "postgres-haproxy.cfg"
 HAPROXY = shutil.which("haproxy", path="/usr/sbin:/usr/local/sbin:/usr/bin:/usr/local/bin")
@@ -131,6 +135,39 @@ class Region:
         return result[-1]
 
 
+class PatroniCluster:
+    """Two members. Each has Patroni's `/primary` over TLS, and a database that records its writes."""
+
+    MEMBERS = ["127.0.0.2", "127.0.0.3"]
+
+    def __init__(self, certificate, key):
+        self.primary, self.last_written = None, None
+        cluster = self
+
+        class Api(http.server.BaseHTTPRequestHandler):
+            def do_GET(self):
+                self.send_response(200 if self.path == "/primary" and self.request.getsockname()[0] == cluster.primary else 503)
+                self.end_headers()
+
+            def log_message(self, *_):
+                pass
+
+        class Database(socketserver.BaseRequestHandler):
+            def handle(self):
+                while data := self.request.recv(100):
+                    cluster.last_written = self.request.getsockname()[0]
+                    self.request.sendall(data)
+
+        # All members use the same ports, so one listener serves both addresses.
+        self.api, self.database = (socketserver.ThreadingTCPServer(("", 0), handler) for handler in (Api, Database))
+        tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        tls.load_cert_chain(certificate, key)
+        self.api.socket = tls.wrap_socket(self.api.socket, server_side=True, do_handshake_on_connect=False)
+        for server in (self.api, self.database):
+            server.daemon_threads, server.handle_error = True, lambda *_: None
+            threading.Thread(target=server.serve_forever, daemon=True).start()
+
+
 def passes(session):
     try:
         session.sendall(b"write")
@@ -201,3 +238,33 @@ def test_one_agent_opens_the_proxy_and_an_unfinished_check_does_not_keep_it_open
     region.may_write = False
     until(lambda: not any(passes(writer) for writer in writers), "a session uses the server that was never checked")
     assert region.rejects_everybody()
+
+
+def test_the_patroni_backend_of_the_manual_follows_the_primary_and_the_lease(region, program, tmp_path):
+    pki = tmp_path / "pki"
+    program("meshctl", "admin", "pki", "init", "--dir", pki, "--mesh", "prod")
+    program("meshctl", "admin", "pki", "issue", "--dir", pki, "--role", "coordinator", "--region", "us-east-1", "--name", "api", "--san", "localhost")
+    cluster = PatroniCluster(pki / "api.pem", pki / "api.key")
+    (backend,) = manual.commands("docs/reference/patroni.md", "Set-up")
+    backend = backend.replace("port 8008", f"port {cluster.api.server_address[1]}").replace("ca-file CA", f"ca-file {pki}/ca.pem")
+    for number, member in enumerate(cluster.MEMBERS, 1):
+        backend = backend.replace(f"MEMBER{number}:5432", f"{member}:{cluster.database.server_address[1]}")
+    text = region.config.read_text().partition("\nbackend ")[0]
+    for name, agent in zip("ab", region.agents):
+        renamed = backend.replace("by-a", f"by-{name}").replace("proc.a", f"proc.{name}")
+        text += "\n" + renamed.replace("AGENT port 9180", f"127.0.0.1 port {agent.port}")
+    # The interval is also the timeout of a check's TLS handshake, which takes longer on a busy machine.
+    region.config.write_text(text.replace("inter 250ms", "inter 3s"))
+    region.never_time_out()
+    region.start()
+
+    def only_the_primary_is_written():
+        return all(region.session() and cluster.last_written == cluster.primary for _ in range(4))
+
+    for member in cluster.MEMBERS:
+        cluster.primary = member
+        until(only_the_primary_is_written, f"all sessions reach {member}")
+    writer = region.writer()
+    region.may_write = False
+    until(lambda: not passes(writer), "the session outlasts the lease")
+    until(lambda: region.session() is None, "new sessions are refused")

@@ -8,6 +8,7 @@ import subprocess
 
 import pytest
 
+import manual
 from aws_provider import serve
 
 pytestmark = pytest.mark.skipif(shutil.which("terraform") is None, reason="needs terraform")
@@ -110,3 +111,11 @@ def test_meshctl_applies_a_configuration_once_and_keeps_the_state(program, tmp_p
     configuration.write_text('resource "terraform_data" "table" {}\n')
     assert "terraform_data.network" in apply("apply", "--yes", code=3)
     assert ".tfstate" in apply("apply", "--yes", "--delete")
+
+
+def test_the_command_of_the_manual_applies_a_configuration(tmp_path):
+    (tmp_path / "main.tf").write_text('resource "terraform_data" "network" {}\n')
+    (apply,) = manual.commands("docs/tools/terraform.md", "Run Terraform")
+    env = {"PATH": os.environ["PATH"], "HOME": str(tmp_path), "CHECKPOINT_DISABLE": "1"}
+    manual.run(apply.replace("/srv/infra", str(tmp_path)), tmp_path, env)
+    assert "network" in (tmp_path / "terraform.tfstate.d/us-west-2/terraform.tfstate").read_text()

@@ -1,6 +1,11 @@
+import pathlib
+import sys
+
 import pytest
 
 from harness import Harness
+
+sys.path.append(str(pathlib.Path(__file__).resolve().parents[1]))  # for manual.py
 
 
 @pytest.fixture

@@ -3,6 +3,7 @@
 import json
 import os
 import pathlib
+import shlex
 import subprocess
 import sys
 import urllib.request
@@ -11,6 +12,7 @@ import boto3
 import pytest
 
 import fresh_moto
+import manual
 from harness import BINARIES, free_port, wait_for
 
 REGION = "us-west-2"
@@ -54,11 +56,14 @@ def test_events_setup_can_be_applied_twice_and_brings_an_event_to_each_queue(end
     name, regions = "mesh-aws-health", ["us-east-1", "us-west-2"]
     aws = tmp_path / "aws"
     environment = {**ENVIRONMENT, "PATH": f"{tmp_path}:{ENVIRONMENT['PATH']}"}
+    (block,) = manual.commands("docs/guides/notifications.md", "AWS Health")
+    print_commands, apply_commands = block.splitlines()
+    assert "aws events put-rule" in manual.run(print_commands, tmp_path, environment)
 
     def apply(script):
         aws.write_text(f"#!/bin/sh\n{script}\n")
         aws.chmod(0o755)
-        command = [BINARIES / "meshctl", "--json", "generate", "aws-health", *regions, "--table", name, "--apply"]
+        command = [BINARIES / "meshctl", "--json", *shlex.split(apply_commands, comments=True)[1:]]
         return subprocess.run(command, env=environment, capture_output=True, text=True, timeout=600)
 
     denied = apply("echo AccessDenied >&2; exit 254")
