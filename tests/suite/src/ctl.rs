@@ -40,10 +40,15 @@ impl CommandOutput {
 }
 
 pub async fn meshctl(profile: &Path, args: &[&str]) -> CommandOutput {
+    meshctl_in(Path::new("."), profile, args).await
+}
+
+pub(crate) async fn meshctl_in(directory: &Path, profile: &Path, args: &[&str]) -> CommandOutput {
     let program = crate::binaries().join("meshctl");
     let child = tokio::process::Command::new(&program)
         .args(if args.contains(&"--timeout") { [].as_slice() } else { &["--timeout", CONNECT_TIMEOUT_SECONDS] })
         .args(args)
+        .current_dir(directory)
         .env("MESH_PROFILE", profile)
         .env("NO_COLOR", "1")
         .stdin(Stdio::null())

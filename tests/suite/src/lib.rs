@@ -19,6 +19,7 @@ pub mod fault;
 pub mod harness;
 pub mod health_routing;
 pub mod histories;
+pub mod manual;
 pub mod many_services;
 pub mod mounts;
 pub mod orders;

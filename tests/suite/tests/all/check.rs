@@ -6,6 +6,7 @@
 use mesh_double::wire::Node;
 use mesh_double::wire::request::Service;
 use mesh_suite::copying::{CopyHarness, EAST, FROM, TO, WEST};
+use mesh_suite::manual;
 use serde_json::{Value, json};
 
 const HOUR_MS: u64 = 3_600_000;
@@ -90,9 +91,9 @@ async fn a_region_that_the_account_has_not_opted_in_to_is_a_problem() {
     let manifest = MANIFEST.split("  buckets:").next().expect("it has a beginning");
     let manifest = format!("{manifest}  tables: [{{ name: orders }}]\n");
     std::fs::write(site.home_dir().join("site-data.yaml"), manifest).expect("it can be written");
-    let check = "meshctl tools check site-data.yaml -e prod --json";
+    let [check] = manual::commands("docs/tools/check.md", "Check buckets and tables", &[("-e dev", "-e prod")]);
     let enable = (format!("region {WEST}"), format!("aws account enable-region --region-name {WEST}"));
-    assert_eq!(findings(&site.shell(check).await.expect(1).json(), "problem"), [enable]);
+    assert_eq!(findings(&site.shell(&format!("{check} --json")).await.expect(1).json(), "problem"), [enable]);
     site.double().world(|world| world.settings.disabled_regions.clear());
-    site.shell(check).await.expect(0);
+    site.shell(&check).await.expect(0);
 }

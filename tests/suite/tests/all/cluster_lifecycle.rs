@@ -23,9 +23,9 @@ use mesh_demo::region_loss::LOST;
 use mesh_demo::shop::{NEW, SERVICE};
 use mesh_demo::writers::Writers;
 use mesh_proto::plan_hash;
-use mesh_suite::Harness;
 use mesh_suite::harness::{LONG_TIMEOUT, describe};
 use mesh_suite::writing::{LeaseRequest, WRITES, until_written};
+use mesh_suite::{Harness, manual};
 use meshctl::mesh::RunOverrides;
 use meshctl::{plan_file, signing};
 use serde_json::json;
@@ -144,12 +144,7 @@ async fn plan_until(harness: &Harness, file: &str, predicate: impl Fn(&Predicted
 }
 
 /// Runs a command that two people must approve.
-async fn approved_by(
-    harness: &Harness,
-    people: [&str; 2],
-    subject: &str,
-    command: &[&str],
-) -> mesh_suite::CommandOutput {
+async fn approved_by(harness: &Harness, people: [&str; 2], subject: &str, command: &str) -> mesh_suite::CommandOutput {
     let mut files = Vec::new();
     for person in people {
         let file = harness.path(&format!("{person}-{}.approval", subject.replace(' ', "-"))).display().to_string();
@@ -160,7 +155,7 @@ async fn approved_by(
             .expect(0);
         files.push(file);
     }
-    harness.ctl(&[command, &["--approval", &files[0], "--approval", &files[1], "--yes"]].concat()).await
+    harness.run_line(&format!("{command} --approval {} --approval {}", files[0], files[1])).await
 }
 
 async fn a_stolen_key_approves_nothing_once_it_is_revoked(harness: &Harness) {
@@ -169,32 +164,21 @@ async fn a_stolen_key_approves_nothing_once_it_is_revoked(harness: &Harness) {
     let file = format!("{key}.pub");
     let (public, _) = signing::load_public(file.as_ref()).expect("a public key");
     let subject = enroll_subject(&public.key, &public.owner, &public.public_key);
-    approved_by(harness, ["ann", "bob"], &subject, &["admin", "key", "enroll", &file]).await.expect(0);
+    approved_by(harness, ["ann", "bob"], &subject, &format!("meshctl admin key enroll {file}")).await.expect(0);
 
-    harness.ctl(&["admin", "pki", "revoke", "ann", "--reason", "laptop stolen", "--yes"]).await.expect(0);
-    let alone = harness.ctl(&["admin", "key", "revoke", "ann", "--yes"]).await;
+    let [revoke_certificate, revoke_key] =
+        manual::commands("docs/admin/certificates.md", "Revoking a certificate or a key", &[("ann-2026", "ann")]);
+    harness.run_line(&revoke_certificate).await.expect(0);
+    let alone = harness.run_line(&revoke_key).await;
     assert!(
         alone.code != 0 && alone.stderr.contains("revoke-key ann"),
         "the error names the subject to sign: {alone:?}"
     );
-    approved_by(harness, ["bob", "cat"], "revoke-key ann", &["admin", "key", "revoke", "ann"]).await.expect(0);
-    let thief = approved_by(harness, ["ann", "cat"], "revoke-key bob", &["admin", "key", "revoke", "bob"]).await;
+    approved_by(harness, ["bob", "cat"], "revoke-key ann", &revoke_key).await.expect(0);
+    let thief = approved_by(harness, ["ann", "cat"], "revoke-key bob", "meshctl admin key revoke bob").await;
     assert!(thief.code != 0 && thief.stderr.contains("key ann is not enrolled"), "{thief:?}");
     let keys = harness.mesh().keys().await.expect("the mesh answers");
     assert_eq!(keys.iter().map(|(name, _)| name.as_str()).collect::<Vec<_>>(), ["bob", "cat"]);
-}
-
-/// `admin cluster retire-agent` and `admin cluster replace-agent` are refused while the agent may have a lease, or may have promised something.
-async fn retry_until_disconnected(harness: &Harness, verb: &str, agent: &str) {
-    let deadline = Instant::now() + LONG_TIMEOUT;
-    loop {
-        let output = harness.ctl(&["admin", "cluster", verb, agent, "--yes"]).await;
-        if output.code == 0 {
-            return;
-        }
-        assert!([3, 5].contains(&output.code) && Instant::now() < deadline, "{output:?}");
-        tokio::time::sleep(POLL_INTERVAL).await;
-    }
 }
 
 #[tokio::test]
@@ -246,10 +230,12 @@ async fn a_failover_waits_for_no_replaced_agent_and_ignores_a_client_s_loss_esti
     assert!(harness.path(&format!("closed-{LOST}")).exists() && !harness.path(&format!("closed-{NEW}")).exists());
     until_written(&writers, NEW, WRITES).await;
 
-    retry_until_disconnected(&harness, "retire-agent", OLD_AGENT).await;
+    // Retirement and replacement are refused while the agent may have a lease, or may have promised something.
+    let [retire] = manual::commands("docs/admin/membership.md", "Replacing an agent", &[("use1-a", OLD_AGENT)]);
+    harness.until_accepted(&retire).await;
     let status = harness.mesh().status(false).await.expect("the mesh answers");
     assert!(status.agents.iter().all(|item| item.agent != OLD_AGENT), "{:?}", status.agents);
-    retry_until_disconnected(&harness, "replace-agent", WITNESS).await;
+    harness.until_accepted(&format!("meshctl admin cluster replace-agent {WITNESS}")).await;
     harness.restart(&witness);
     until_connected(&harness, WITNESS, true).await;
 

@@ -1,6 +1,8 @@
 //! Membership, leadership, and the audit of what was decided.
 
-use mesh_suite::Harness;
+#![allow(clippy::expect_used, reason = "a helper that finds something else fails its test")]
+
+use mesh_suite::{Harness, manual};
 
 #[tokio::test]
 async fn leadership_moves_on_request_and_the_audit_verifies() {
@@ -28,58 +30,59 @@ async fn leadership_moves_on_request_and_the_audit_verifies() {
     harness.ctl(&["admin", "audit", "verify", &path]).await.expect(1);
 }
 
-/// What two people sign, as options of the command that needs it.
-async fn approval_args(harness: &Harness, subject: &str) -> Vec<String> {
-    let mut options = Vec::new();
-    for person in ["ann", "bob"] {
-        let file = harness.path(&format!("{person} {subject}.approval")).display().to_string();
-        let key = harness.deployment.layout.key(person).display().to_string();
-        let sign = ["admin", "key", "sign", "--subject", subject, "--key", &key, "--file", &file, "--yes"];
-        harness.ctl_as(person, &sign).await.expect(0);
-        options.extend(["--approval".to_owned(), file]);
-    }
-    options
-}
-
-/// Refused without two people, and done with them.
-async fn with_two_people(harness: &Harness, subject: &str, command: &[&str]) {
-    let refused = harness.ctl(command).await;
-    assert_ne!(refused.code, 0, "{refused:?}");
-    assert!(refused.stderr.contains("approv"), "{}", refused.stderr);
-    let options = approval_args(harness, subject).await;
-    let command: Vec<&str> = command.iter().copied().chain(options.iter().map(String::as_str)).collect();
-    harness.ctl(&command).await.expect(0);
+async fn assert_needs_approvals(harness: &Harness, command: &str) {
+    let (unapproved, _) = command.split_once(" --approval").expect("the command has approvals");
+    let refused = harness.run_line(unapproved).await;
+    assert!(refused.code != 0 && refused.stderr.contains("approv"), "{refused:?}");
 }
 
 #[tokio::test]
-async fn an_erasure_and_a_removal_need_two_people_once_keys_are_enrolled() {
+async fn two_people_erase_a_secret_from_the_audit_log() {
     let harness = Harness::start().await;
     let manifest = std::fs::read_to_string(harness.deployment.layout.manifest()).expect("the manifest");
-    harness.register_service("shop", &format!("{manifest}# swordfish\n")).await;
-    let index_of_last = async |file: &str| {
-        let path = harness.path(file).display().to_string();
-        harness.ctl(&["admin", "audit", "export", "--file", &path]).await.expect(0);
-        let records =
-            harness.ctl(&["--json", "admin", "audit", "list", &path, "--service", "shop"]).await.expect(0).json();
-        let applied = records.as_array().expect("records").iter().filter(|record| record["kind"] == "apply-manifest");
-        applied.filter_map(|record| record["index"].as_u64()).next_back().expect("it was applied").to_string()
-    };
-    let index = index_of_last("before").await;
-    let erase = ["admin", "audit", "erase", "--index", &index, "--yes"];
-    let in_force = harness.ctl(&erase).await;
+    for version in 1..=2 {
+        harness.register_service("shop", &format!("{manifest}# swordfish {version}\n")).await;
+    }
+    let [export, list, rest @ ..] = manual::commands::<7>("docs/admin/security.md", "A secret in a manifest", &[]);
+    harness.run_line(&export).await.expect(0);
+    let records = harness.run_line(&format!("{list} --json")).await.expect(0).json();
+    let applied = records.as_array().expect("records").iter().filter(|record| record["kind"] == "apply-manifest");
+    let indexes: Vec<String> = applied.map(|record| record["index"].to_string()).collect();
+    let [first, second] = indexes.last_chunk().expect("both were applied");
+    let [sign_ann, sign_bob, erase, redact, verify] =
+        rest.map(|line| line.replace("4711", first).replace("4802", second));
+
+    let in_force = harness.ctl(&["admin", "audit", "erase", "--index", second, "--yes"]).await;
     assert!(in_force.code != 0 && in_force.stderr.contains("in force"), "{in_force:?}");
     harness.register_service("shop", &manifest).await;
-    with_two_people(&harness, &format!("erase {index}"), &erase).await;
-    index_of_last("after").await;
-    let contains_secret =
-        |file: &str| String::from_utf8_lossy(&std::fs::read(harness.path(file)).expect("read")).contains("swordfish");
-    assert!(contains_secret("before") && !contains_secret("after"));
-    harness.ctl(&["admin", "audit", "verify"]).await.expect(0).assert_contains("1 of them have no content");
+    assert_needs_approvals(&harness, &erase).await;
+    harness.run_line_as("ann", &sign_ann).await.expect(0);
+    harness.run_line_as("bob", &sign_bob).await.expect(0);
+    harness.run_line(&erase).await.expect(0);
+    harness.run_line(&redact).await.expect(0);
+    harness.run_line(&verify).await.expect(0).assert_contains("2 of them have no content");
 
-    let leader = harness.leader().await;
-    let other = (1..=3).find(|node| format!("coordinator-{node}") != leader).expect("another node").to_string();
-    with_two_people(&harness, &format!("membership remove {other}"), &["admin", "cluster", "remove", &other, "--yes"])
-        .await;
+    harness.run_line("meshctl admin audit export --file audit.erased").await.expect(0);
+    let contains_secret = |file| {
+        String::from_utf8_lossy(&std::fs::read(harness.working_dir().join(file)).expect("read")).contains("swordfish")
+    };
+    assert_eq!(["audit.export", "audit.redacted", "audit.erased"].map(contains_secret), [true, false, false]);
+    harness.ctl(&["admin", "audit", "verify"]).await.expect(0).assert_contains("2 of them have no content");
+}
+
+#[tokio::test]
+async fn a_removal_needs_two_people_once_keys_are_enrolled() {
+    let harness = Harness::start_empty().await;
+    let removal = if harness.leader().await == "coordinator-3" { "remove 2" } else { "remove 3" };
+    let [generate, enroll, sign, remove] =
+        manual::commands("docs/admin/security.md", "Two-person approval", &[("remove 3", removal)]);
+    for person in ["ann", "bob"] {
+        for command in [&generate, &enroll, &sign] {
+            harness.run_line(&command.replace("ann", person)).await.expect(0);
+        }
+    }
+    assert_needs_approvals(&harness, &remove).await;
+    harness.until_accepted(&remove).await;
     let status = harness.mesh().membership().await.expect("a membership");
     assert_eq!(status.members.len(), 2, "{status:?}");
 }

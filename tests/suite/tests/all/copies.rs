@@ -3,6 +3,7 @@
 
 #![allow(clippy::expect_used, clippy::panic, reason = "a helper that finds something else fails its test")]
 
+use std::cell::Cell;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -12,6 +13,7 @@ use mesh_double::double::Double;
 use mesh_double::wire::Node;
 use mesh_double::wire::request::Service;
 use mesh_suite::copying::{CopyHarness, EAST, FROM, TABLE, TO, WEST, write_item, write_object};
+use mesh_suite::manual;
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
 use serde_json::json;
@@ -356,6 +358,38 @@ async fn only_a_secret_that_the_copy_has_created_and_nobody_has_changed_is_delet
     call(EAST, "DeleteSecret", named("last"));
     site.run(&copy).await.expect(1).assert_contains("lost most of its secrets");
     assert_eq!(deleted(WEST), ["gone", "rotated"], "the old region was cleaned up, and the new one needs its secrets");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_commands_of_the_manual_copy_in_both_directions() {
+    let site = CopyHarness::create(None, &json!({})).await;
+    site.fill(10, 3);
+    let secret = Node::map().with("Name", "prod/db").with("ClientRequestToken", "1".repeat(32));
+    site.call(Service::SecretsManager, EAST, "CreateSecret", secret.with("SecretString", VALUE));
+    let values = [("data-us-west-1", FROM), ("data-us-west-2", TO), ("us-west-1", EAST)];
+    let [table, bucket, secrets] = manual::commands("docs/tools/copy.md", "Copy data", &values);
+    site.shell(&table).await.expect(0);
+    site.shell(&bucket).await.expect(0);
+    site.shell(&secrets).await.expect(0).assert_contains("created");
+    assert_eq!(site.differing_keys(), [""; 0]);
+
+    let [table, bucket] = manual::commands("docs/tools/copy.md", "Cutover", &values);
+    write_object(&site.double(), TO, "new", Some("1"));
+    let writes = Cell::new(0);
+    let replicated = async {
+        // The reverse copy ignores items that were written before it began.
+        let has_arrived = || {
+            site.write(WEST, "new", Some(&writes.replace(writes.get() + 1).to_string()));
+            site.read(EAST, "new").is_some()
+        };
+        until("an item is copied back", has_arrived).await;
+        until("both regions are equal", || site.differing_keys().is_empty()).await;
+    };
+    tokio::select! {
+        output = site.shell(&table) => panic!("`{table}` ended: {output:?}"),
+        output = site.shell(&bucket) => panic!("`{bucket}` ended: {output:?}"),
+        () = replicated => {}
+    }
 }
 
 const VALUE: &str = "hunter2-which-nobody-may-see";

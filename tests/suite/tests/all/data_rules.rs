@@ -15,10 +15,10 @@ use mesh_core::state::run::RunState;
 use mesh_demo::region_loss::LOST;
 use mesh_demo::shop::{NEW, SERVICE};
 use mesh_runtime::clock::unix_now;
-use mesh_suite::Harness;
 use mesh_suite::ctl::CommandOutput;
 use mesh_suite::external_client::ExternalClient;
 use mesh_suite::harness::describe;
+use mesh_suite::{Harness, manual};
 use meshctl::signing::{Signer, save_approval};
 use serde_json::{Value, json};
 
@@ -103,8 +103,7 @@ async fn counts_that_differ_block_a_failover_until_two_people_override_the_rule_
     let (_, other) = plan(&harness, "another.plan").await;
     assert_ne!(hash, other, "a plan of another moment expects another loss");
     let people = Approvers(&harness);
-    let [ann, bob] =
-        [people.sign("ann", "ann", "same-items", &hash).await, people.sign("bob", "bob", "same-items", &hash).await];
+    let ann = people.sign("ann", "ann", "same-items", &hash).await;
     let ann_again = people.sign("ann", "ann-again", "same-items", &hash).await;
     let ann_other = people.sign("ann", "ann-other", "same-items", &other).await;
     let bob_other = people.sign("bob", "bob-other", "same-items", &other).await;
@@ -125,7 +124,14 @@ async fn counts_that_differ_block_a_failover_until_two_people_override_the_rule_
     }
     assert!(harness.failovers(SERVICE).await.is_empty(), "a refused start left a run behind");
 
-    let started = people.start(&file, &[&ann, &bob]).await.expect(0).json();
+    let [save, sign, start] =
+        manual::commands("docs/guides/safety-rules.md", "Override a rule", &[("RULE", "same-items")]);
+    let saved = harness.run_line(&format!("{save} --json")).await.expect(0).json();
+    let sign = sign.replace("HASH", saved["plans"][0]["hash"].as_str().expect("a hash"));
+    for person in ["ann", "bob"] {
+        harness.run_line_as(person, &sign.replace("ann", person)).await.expect(0);
+    }
+    let started = harness.run_line(&format!("{start} --json --no-wait")).await.expect(0).json();
     let run = started["runs"][0].as_str().expect("a run").parse().expect("its name");
     // The lag gate of the plan is another matter: it waits until the table is replicated.
     harness.post("settings", &json!({ "dynamodb_replication_lag_ms": 300 })).await;

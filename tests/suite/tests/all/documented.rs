@@ -1,14 +1,15 @@
-//! Every `meshctl`, `mesh-demo` and `make` command in the code blocks of the documentation runs, verbatim and in order. Each
-//! block has a demo of its own, in which the block's files exist.
+//! Every command in a code block of the documentation runs in a test, unless [`NOT_RUN`] lists it.
+//!
+//! By default a block runs here, verbatim and in order, with a demo of its own. A block that needs another state, such as a lost
+//! quorum, is listed in [`RUN_ELSEWHERE`]: the test that creates this state reads the commands from the page.
 
 #![allow(clippy::expect_used, clippy::panic, reason = "a helper that finds something else fails its test")]
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::{Output, Stdio};
 use std::time::Duration;
 
-use clap::Parser;
-use meshctl::args::Cli;
+use mesh_suite::manual::{CommandBlock, blocks, repository};
 use tempfile::TempDir;
 
 /// Path prefixes of the pages. Each has a test below.
@@ -22,19 +23,62 @@ const SECTIONS: &[&str] = &[
     "docs/tools/",
     "docs/internals/",
 ];
-/// These pages need hosts: `tests/deploy/test_install.py` covers them.
-const HOST_PAGES: &[&str] = &["docs/start/install.md", "docs/start/aws.md", "docs/admin/deployment.md"];
-/// The demo has no PostgreSQL servers, so these commands are only parsed here. postgres.rs runs them.
-const POSTGRESQL_TUTORIAL: &str = "docs/start/postgresql.md";
 /// Its code blocks are the output of `--help`.
 const COMMAND_REFERENCE: &str = "docs/reference/commands.md";
 const TIMEOUT: Duration = Duration::from_secs(240);
 /// A command that continues until Ctrl-C gets it after this time.
 const INTERRUPTED_AFTER: &str = "5";
 
+/// In place of a heading: all `sh` blocks of the page.
+const WHOLE_PAGE: &str = "";
+/// Page, heading, and the file whose test runs the blocks below that heading.
+const RUN_ELSEWHERE: &[(&str, &str, &str)] = &[
+    ("docs/admin/certificates.md", "Renew the issuing CA", "tests/deploy/test_install.py"),
+    ("docs/admin/certificates.md", "Replacing the root CA", "tests/deploy/test_install.py"),
+    ("docs/admin/certificates.md", "Revoking a certificate or a key", "tests/suite/tests/all/cluster_lifecycle.rs"),
+    ("docs/admin/deployment.md", "On ECS", "tests/moto/test_manual.py"),
+    ("docs/admin/membership.md", "Membership", "tests/suite/tests/all/members.rs"),
+    ("docs/admin/membership.md", "Replacing an agent", "tests/suite/tests/all/cluster_lifecycle.rs"),
+    ("docs/admin/security.md", "A secret in a manifest", "tests/suite/tests/all/coordinators.rs"),
+    ("docs/admin/security.md", "Two-person approval", "tests/suite/tests/all/coordinators.rs"),
+    ("docs/admin/upgrade.md", "Rolling upgrade", "tests/deploy/test_install.py"),
+    ("docs/guides/drills.md", "Drills", "tests/suite/tests/all/drills.rs"),
+    ("docs/guides/migration.md", "Migrate to another region", "tests/suite/tests/all/migrations.rs"),
+    ("docs/guides/notifications.md", "AWS Health", "tests/moto/test_events_setup.py"),
+    ("docs/guides/safety-rules.md", "Override a rule", "tests/suite/tests/all/data_rules.rs"),
+    ("docs/incident/emergency.md", "Emergency failover", "tests/suite/tests/all/emergency.rs"),
+    ("docs/incident/no-writer.md", "No region may write", "tests/suite/tests/all/emergency.rs"),
+    ("docs/incident/no-writer.md", "No region may write", "tests/suite/tests/all/restore.rs"),
+    ("docs/reference/patroni.md", "Set-up", "tests/deploy/test_proxy.py"),
+    ("docs/reference/postgresql.md", "Read lost writes", "crates/kinds/tests/postgres/retained_copies.rs"),
+    ("docs/reference/rds.md", "Delete a former primary", "tests/moto/test_manual.py"),
+    ("docs/start/aws.md", WHOLE_PAGE, "tests/deploy/test_install.py"),
+    ("docs/start/install.md", WHOLE_PAGE, "tests/deploy/test_install.py"),
+    ("docs/start/postgresql.md", WHOLE_PAGE, "tests/suite/tests/all/postgres.rs"),
+    ("docs/tools/check.md", "Check buckets and tables", "tests/suite/tests/all/check.rs"),
+    ("docs/tools/copy.md", "Copy data", "tests/suite/tests/all/copies.rs"),
+    ("docs/tools/copy.md", "Cutover", "tests/suite/tests/all/copies.rs"),
+    ("docs/tools/terraform.md", "Run Terraform", "tests/deploy/test_terraform.py"),
+];
+
+/// The beginning of each command that no test runs, and the reason. `make -n` checks the targets.
+const NOT_RUN: &[(&str, &str)] = &[
+    ("make test", "it runs this test"),
+    ("make demo", "it builds all programs again; demos.rs runs its scenario"),
+    ("make bench", "benchmarks need a release build and an idle machine"),
+    ("tests/bench.sh ", "benchmarks need a release build and an idle machine"),
+    ("cargo build --locked --release ", "it builds all programs again"),
+    ("$EDITOR ", "it is interactive; the test writes the file instead"),
+    ("sudo apt-get install polkitd", "it changes the machine"),
+    (
+        "sudo mesh/install.sh --postgresql",
+        "it needs a booted systemd; tests/systemd-postgres.sh runs the script in `make soak`",
+    ),
+    ("docker build ", "its whole block needs a Docker daemon and ECR"),
+    ("terraform init", "its whole block needs an AWS account; test_terraform.py tests the module with mocks"),
+];
+
 enum RunMode {
-    /// It is only parsed. Why it cannot run here.
-    ParseOnly(&'static str),
     /// These exit codes are right, too. Why.
     AllowExitCodes(&'static [i32], &'static str),
     UntilInterrupted,
@@ -45,8 +89,6 @@ enum RunMode {
 /// What does not simply end with exit code 0. The first that a command begins with counts.
 const SPECIAL: &[(&str, RunMode)] = &[
     ("meshctl doctor", RunMode::AllowExitCodes(&[1], "something is missing in a new mesh, and is named")),
-    ("meshctl drill shop --preflight", RunMode::AllowExitCodes(&[], "it changes nothing")),
-    ("meshctl drill shop", RunMode::ParseOnly("drills.rs moves a service out and home")),
     ("meshctl validate", RunMode::AllowExitCodes(&[1], "a draft has placeholders that only a person can fill")),
     ("meshctl tools lint-runbook", RunMode::AllowExitCodes(&[1], "the example has mistakes")),
     ("meshctl simulate record", RunMode::UntilInterrupted),
@@ -59,58 +101,12 @@ const SPECIAL: &[(&str, RunMode)] = &[
         RunMode::ExtraArgs("--runs 50", "ten thousand runs take minutes in a build for tests"),
     ),
     ("meshctl admin cluster init", RunMode::AllowExitCodes(&[3], "the demo has founded its mesh")),
-    ("meshctl admin pki renew --dir DIR", RunMode::ParseOnly("DIR is the directory of ca.key")),
-    ("meshctl admin pki issue --dir DIR", RunMode::ParseOnly("DIR is the directory of ca.key")),
-    ("meshctl admin pki init --dir new-pki", RunMode::ParseOnly("tests/deploy/test_install.py has the hosts for it")),
-    ("meshctl admin pki issue --dir new-pki", RunMode::ParseOnly("tests/deploy/test_install.py has the hosts for it")),
-    ("meshctl admin audit erase", RunMode::ParseOnly("the indexes are placeholders")),
-    ("meshctl admin audit redact", RunMode::ParseOnly("the indexes are placeholders")),
-    ("meshctl admin audit verify audit.redacted", RunMode::ParseOnly("nothing was redacted")),
-    ("meshctl admin pki revoke", RunMode::ParseOnly("a revocation is permanent")),
-    ("meshctl admin key revoke ann-2026", RunMode::ParseOnly("the key is a placeholder")),
-    ("meshctl service enable shop --writer", RunMode::ParseOnly("the demo was not restored")),
-    ("meshctl admin key sign --subject \"accept-writer", RunMode::ParseOnly("two people have the keys")),
-    ("meshctl emergency", RunMode::ParseOnly("no agent carries an order out while a leader answers")),
     (
-        "meshctl admin cluster retire-agent",
-        RunMode::ParseOnly("the demo's agents live, and one that lives is not retired"),
+        "make simulate SEEDS=100 PLANTED",
+        RunMode::ExtraArgs("SEEDS=1 PLANTED=0", "the search for planted bugs takes minutes"),
     ),
-    ("meshctl admin cluster add 4", RunMode::ParseOnly("the demo has no fourth host")),
-    ("meshctl admin cluster promote 4", RunMode::ParseOnly("the demo has no fourth host")),
-    ("meshctl admin cluster transfer-leader 4", RunMode::ParseOnly("the demo has no fourth host")),
-    ("meshctl admin cluster remove 2", RunMode::ParseOnly("a group of three does not lose one before it has a fourth")),
-    ("meshctl admin cluster remove 3", RunMode::ParseOnly("a group of three does not lose one before it has a fourth")),
-    ("meshctl admin key sign --subject \"override-rule RULE", RunMode::ParseOnly("RULE and HASH are placeholders")),
-    (
-        "meshctl generate aws-health us-east-1 us-west-2 --table mesh-aws-health --apply",
-        RunMode::ParseOnly("it changes an AWS account"),
-    ),
-    ("meshctl tools copy", RunMode::ParseOnly("copies.rs copies between two regions")),
-    ("meshctl admin key sign --subject \"erase", RunMode::ParseOnly("two people have the keys")),
-    ("meshctl migrate", RunMode::ParseOnly("migrations.rs moves two services")),
-    ("meshctl status serverless-app --migration", RunMode::ParseOnly("migrations.rs moves two services")),
-    ("meshctl tools check", RunMode::ParseOnly("check.rs covers buckets and tables")),
-    ("meshctl tools terraform", RunMode::ParseOnly("cli/tests/all/terraform.rs applies a configuration")),
-    ("meshctl failover shop --to us-west-2 --plan", RunMode::ParseOnly("the demo has no safety rule to override")),
+    ("make simulate SEEDS", RunMode::ExtraArgs("SEEDS=2", "a thousand seeds take minutes in a build for tests")),
 ];
-
-fn root() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").canonicalize().expect("the repository")
-}
-
-/// The commands of each code block that has any, without their comments.
-fn blocks(page: &str) -> Vec<Vec<String>> {
-    let parts = page.split("```").skip(1).step_by(2);
-    let blocks = parts.map(|block| block.lines().skip(1).filter_map(command).collect::<Vec<_>>());
-    blocks.filter(|commands| !commands.is_empty()).collect()
-}
-
-fn command(line: &str) -> Option<String> {
-    let line = line.trim();
-    let line = line.strip_prefix("target/demo/").unwrap_or(line);
-    let prefixes = ["meshctl ", "mesh-demo ", "make ", "export "].iter().any(|start| line.starts_with(start));
-    prefixes.then(|| line.split("  #").next().unwrap_or(line).split(" # ").next().unwrap_or(line).trim().to_owned())
-}
 
 /// A place to run the commands of one block: a home with a demo in it, and a directory with files.
 struct Sandbox {
@@ -121,11 +117,16 @@ struct Sandbox {
 impl Sandbox {
     async fn of(block: &[String]) -> Self {
         let sandbox = Self { home_dir: tempfile::tempdir().expect("a directory"), exports: Vec::new() };
-        std::os::unix::fs::symlink(root().join("examples"), sandbox.home_dir.path().join("examples")).expect("a link");
+        std::os::unix::fs::symlink(repository().join("examples"), sandbox.home_dir.path().join("examples"))
+            .expect("a link");
+        std::os::unix::fs::symlink(repository().join("Makefile"), sandbox.home_dir.path().join("Makefile"))
+            .expect("a link");
+        std::os::unix::fs::symlink(mesh_suite::binaries(), sandbox.home_dir.path().join("release")).expect("a link");
         let has = |words: &str| block.iter().any(|command| command.contains(words));
-        if !has("mesh-demo up") && block.iter().any(|command| command.starts_with("mesh")) {
-            let new = has("meshctl import") || block.iter().any(|command| manages_keys(command));
-            sandbox.expect(if new { "mesh-demo up --empty" } else { "mesh-demo up" }).await;
+        if !has("mesh-demo up")
+            && block.iter().any(|command| command.starts_with("meshctl ") || command.starts_with("mesh-demo "))
+        {
+            sandbox.expect(if has("meshctl import") { "mesh-demo up --empty" } else { "mesh-demo up" }).await;
         }
         if !has("meshctl import") {
             sandbox.write_manifest("shop.yaml", "shop");
@@ -153,6 +154,8 @@ impl Sandbox {
             .env("HOME", self.home_dir.path())
             .env("PATH", path);
         shell.env_remove("XDG_STATE_HOME").env("NO_COLOR", "1").env("MESH_PROFILE", self.demo().join("profile.toml"));
+        // `make` builds nothing, and finds the programs of this build in `release`.
+        shell.env("CARGO", "true").env("CARGO_TARGET_DIR", self.home_dir.path()).env_remove("MAKEFLAGS");
         let result = shell.envs(self.exports.iter().cloned()).stdin(Stdio::null()).kill_on_drop(true).output();
         let result = tokio::time::timeout(TIMEOUT, result).await.unwrap_or_else(|_| panic!("`{command}` did not end"));
         result.expect("bash runs")
@@ -177,19 +180,19 @@ impl Sandbox {
     }
 
     async fn run(&mut self, command: &str) {
-        if let Some(targets) = command.strip_prefix("make ") {
-            // The target exists, and so does what it runs. To run it would build and test everything again.
-            return self.expect(&format!("make -n -C {} {targets}", root().display())).await;
+        if let Some(reason) = reason_not_run(command) {
+            if command.starts_with("make ") {
+                self.expect(&format!("{command} -n")).await;
+            }
+            return eprintln!("not run: `{command}`: {reason}");
         }
         if let Some((name, value)) = command.strip_prefix("export ").and_then(|export| export.split_once('=')) {
             let value = self.shell(&format!("printf %s {value}")).await.stdout;
             return self.exports.push((name.to_owned(), String::from_utf8(value).expect("a text")));
         }
         eprintln!("$ {command}");
-        parse(command);
         match SPECIAL.iter().find(|(start, _)| command.starts_with(start)).map(|(_, how)| how) {
             None => self.expect(command).await,
-            Some(RunMode::ParseOnly(reason)) => eprintln!("not run: `{command}`: {reason}"),
             Some(RunMode::AllowExitCodes(codes, reason)) => {
                 eprintln!("`{command}` may end with {codes:?}: {reason}");
                 self.expect_code(command, codes).await;
@@ -218,48 +221,28 @@ impl Drop for Sandbox {
     }
 }
 
-/// Also what cannot run here is a command of this `meshctl` or `mesh-demo`.
-fn parse(command: &str) {
-    let command = [" > ", " | "].iter().fold(command, |rest, end| rest.split(end).next().unwrap_or(rest));
-    let (mut words, mut quoted) = (vec![String::new()], false);
-    for letter in command.chars() {
-        match letter {
-            '"' => quoted = !quoted,
-            // A variable's name is a placeholder for its value.
-            '$' => {}
-            ' ' if !quoted => words.push(String::new()),
-            other => words.last_mut().expect("never empty").push(other),
-        }
-    }
-    words.retain(|word| !word.is_empty());
-    let refused = if command.starts_with("mesh-demo ") {
-        mesh_demo::args::Cli::try_parse_from(words).err()
-    } else {
-        Cli::try_parse_from(words).err()
-    };
-    if let Some(error) = refused {
-        panic!("`{command}` is no command: {error}");
-    }
+fn reason_not_run(command: &str) -> Option<&'static str> {
+    NOT_RUN.iter().find(|(start, _)| command.starts_with(start)).map(|(_, reason)| *reason)
 }
 
-/// Such a command needs a demo in which no keys are enrolled yet.
-fn manages_keys(command: &str) -> bool {
-    command.starts_with("meshctl admin key") && !command.starts_with("meshctl admin key sign")
+fn is_below(block: &CommandBlock, heading: &str) -> bool {
+    if heading == WHOLE_PAGE { block.language == "sh" } else { block.heading == heading }
 }
 
-/// Needs no demo.
-fn is_only_parsed(command: &str) -> bool {
-    let how = SPECIAL.iter().find(|(start, _)| command.starts_with(start)).map(|(_, how)| how);
-    matches!(how, Some(RunMode::ParseOnly(_)))
+/// The blocks of the page that no other test runs.
+fn remaining_blocks(page: &str) -> Vec<Vec<String>> {
+    let mut blocks = blocks(page);
+    blocks
+        .retain(|block| !RUN_ELSEWHERE.iter().any(|(listed, heading, _)| *listed == page && is_below(block, heading)));
+    blocks.iter().map(|block| block.lines.iter().map(|line| with_built_program(line)).collect()).collect()
+}
+
+fn with_built_program(command: &str) -> String {
+    command.trim_start_matches("target/demo/").replace("cargo run --release -p mesh-sim --", "mesh-sim")
 }
 
 async fn assert_all_run(page: &str) {
-    let text = std::fs::read_to_string(root().join(page)).expect("the page");
-    for block in blocks(&text) {
-        if page == POSTGRESQL_TUTORIAL || block.iter().all(|command| is_only_parsed(command)) {
-            block.iter().for_each(|command| parse(command));
-            continue;
-        }
+    for block in remaining_blocks(page) {
         let mut sandbox = Sandbox::of(&block).await;
         for command in &block {
             sandbox.run(command).await;
@@ -311,7 +294,7 @@ async fn the_commands_of_the_internals_section_run() {
 async fn assert_section_runs(section: &str) {
     let mut pages = all_pages();
     pages.retain(|page| page.starts_with(section));
-    pages.retain(|page| page.as_str() != COMMAND_REFERENCE && !HOST_PAGES.contains(&page.as_str()));
+    pages.retain(|page| page.as_str() != COMMAND_REFERENCE);
     assert!(!pages.is_empty(), "{section} has no pages");
     for page in &pages {
         assert_all_run(page).await;
@@ -322,7 +305,7 @@ fn all_pages() -> Vec<String> {
     let mut pages = vec!["README.md".to_owned(), "CONTRIBUTING.md".to_owned()];
     let mut directories = vec!["docs".to_owned()];
     while let Some(directory) = directories.pop() {
-        for entry in std::fs::read_dir(root().join(&directory)).expect("the documentation").flatten() {
+        for entry in std::fs::read_dir(repository().join(&directory)).expect("the documentation").flatten() {
             let path = format!("{directory}/{}", entry.file_name().to_string_lossy());
             if entry.path().is_dir() {
                 directories.push(path);
@@ -336,10 +319,24 @@ fn all_pages() -> Vec<String> {
 }
 
 #[test]
-fn every_page_with_commands_is_run_here() {
+fn every_command_block_has_a_test() {
     for page in all_pages().iter().filter(|page| !SECTIONS.iter().any(|section| page.starts_with(*section))) {
-        let text = std::fs::read_to_string(root().join(page)).expect("the page");
-        assert!(blocks(&text).is_empty(), "{page} has commands that no test runs: {:?}", blocks(&text));
+        let untested = remaining_blocks(page);
+        assert!(untested.is_empty(), "{page} has commands that no test runs (mark output as `text`): {untested:?}");
+    }
+    for (page, heading, file) in RUN_ELSEWHERE {
+        assert!(blocks(page).iter().any(|block| is_below(block, heading)), "{page} has no commands below `{heading}`");
+        let source = std::fs::read_to_string(repository().join(file)).expect("the test's file");
+        let reads_section = [page, heading].iter().all(|text| source.contains(&format!("{text}\"")));
+        assert!(reads_section, "{file} does not read `{heading}` of {page}");
+    }
+}
+
+#[test]
+fn every_exception_names_a_documented_command() {
+    let lines: Vec<String> = all_pages().iter().flat_map(|page| blocks(page)).flat_map(|block| block.lines).collect();
+    for start in NOT_RUN.iter().map(|(start, _)| start).chain(SPECIAL.iter().map(|(start, _)| start)) {
+        assert!(lines.iter().any(|line| line.starts_with(start)), "no command begins with `{start}`");
     }
 }
 
@@ -347,7 +344,7 @@ fn every_page_with_commands_is_run_here() {
 #[test]
 fn tables_and_code_blocks_are_whole() {
     for page in all_pages() {
-        let text = std::fs::read_to_string(root().join(&page)).expect("the page");
+        let text = std::fs::read_to_string(repository().join(&page)).expect("the page");
         let (mut in_block, mut before) = (false, "");
         for (line, next) in text.lines().zip(text.lines().skip(1).chain([""])) {
             in_block ^= line.trim_start().starts_with("```");

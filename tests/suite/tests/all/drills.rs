@@ -12,8 +12,8 @@ use std::time::{Duration, Instant};
 use mesh_demo::failover_report::lost_writes;
 use mesh_demo::shop::{NEW, OLD};
 use mesh_demo::writers::{Writers, list};
-use mesh_suite::Harness;
 use mesh_suite::harness::LONG_TIMEOUT;
+use mesh_suite::{Harness, manual};
 use meshctl::commands::follow::fetch_timings;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -36,11 +36,12 @@ async fn a_drill_moves_a_service_out_and_back_and_no_client_loses_a_write() {
     let writers = Writers::start(&[(OLD.to_owned(), address(OLD)), (NEW.to_owned(), address(NEW))]);
     until_more_is_written(&writers, OLD).await;
 
-    let rehearsed = harness.ctl(&["--json", "drill", "shop", "--preflight"]).await.expect(0).json();
+    let [preflight, start, list_drills] = manual::commands("docs/guides/drills.md", "Drills", &[]);
+    let rehearsed = harness.run_line(&format!("{preflight} --json")).await.expect(0).json();
     assert_eq!((&rehearsed["result"], &rehearsed["runs"]), (&"passed".into(), &serde_json::json!([])), "{rehearsed}");
     assert_eq!(writers.accepted_in(NEW), 0, "a preflight drill changes nothing");
 
-    let drill = harness.ctl(&["--json", "drill", "shop", "--yes"]).await.expect(0).json();
+    let drill = harness.run_line(&format!("{start} --json")).await.expect(0).json();
     assert_eq!((&drill["result"], &drill["source"]), (&"passed".into(), &OLD.into()), "{drill}");
     let runs = drill["runs"].as_array().expect("its runs");
     assert_eq!(runs.len(), 4, "out, the old region follows, home, the other region follows: {drill}");
@@ -54,6 +55,7 @@ async fn a_drill_moves_a_service_out_and_back_and_no_client_loses_a_write() {
         harness.accepts_writes(OLD).await && !harness.accepts_writes(NEW).await,
         "one region writes, and it is {OLD}"
     );
+    harness.run_line(&list_drills).await.expect(0).assert_contains("passed");
     harness.ctl(&["run", "list", "shop", "--drills"]).await.expect(0).assert_contains("passed");
 
     let first = runs[0].as_str().expect("a run");

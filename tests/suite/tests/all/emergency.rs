@@ -11,10 +11,9 @@ use std::time::{Duration, Instant};
 
 use mesh_demo::failover_report::writers_max;
 use mesh_demo::{ports, region_loss};
-use mesh_suite::Harness;
-use mesh_suite::ctl::CommandOutput;
 use mesh_suite::harness::LONG_TIMEOUT;
 use mesh_suite::writing::{LEASED, WRITES, until_written};
+use mesh_suite::{Harness, manual};
 use rustix::process::Signal;
 use serde_json::Value;
 
@@ -59,28 +58,17 @@ async fn until_peer_known(harness: &Harness, agent: &str, other: &str) {
     }
 }
 
-async fn ctl(harness: &Harness, person: &str, args: Vec<String>) -> CommandOutput {
-    let args: Vec<&str> = args.iter().map(String::as_str).collect();
-    harness.ctl_as(person, &args).await
-}
-
-fn plan(agent: &str, file: &str) -> Vec<String> {
-    ["emergency", "plan", "shop", "--to", TARGET, "--agent", agent, "--file", file].map(str::to_owned).to_vec()
-}
-
-fn sign(file: &str) -> Vec<String> {
-    ["emergency", "sign", file, "--yes"].map(str::to_owned).to_vec()
-}
-
-fn run(agent: &str, file: &str) -> Vec<String> {
-    ["--json", "emergency", "run", file, "--agent", agent, "--yes"].map(str::to_owned).to_vec()
+/// The commands that plan, sign and run an order.
+fn order_commands(agent: &str, file: &str) -> [String; 3] {
+    let values = [("usw2-a=10.2.0.10:9181", agent), ("shop.order", file)];
+    manual::commands("docs/incident/emergency.md", "Emergency failover", &values)
 }
 
 /// Submits the signed order until no agent has seen a leader for long enough, and waits for its completion.
-async fn execute_order(harness: &Harness, agent: &str, file: &str) -> Value {
+async fn execute_order(harness: &Harness, run: &str) -> Value {
     let deadline = Instant::now() + LONG_TIMEOUT;
     loop {
-        let output = ctl(harness, "operator", run(agent, file)).await;
+        let output = harness.run_line_as("operator", &format!("{run} --json")).await;
         if output.code != REFUSED || Instant::now() > deadline {
             return output.expect(0).json();
         }
@@ -90,10 +78,13 @@ async fn execute_order(harness: &Harness, agent: &str, file: &str) -> Value {
 
 /// The old region's database is still open, so that takes two people.
 async fn confirm_writer(harness: &Harness) {
-    let alone = ["service", "enable", "shop", "--writer", TARGET, "--force", "--yes"].map(str::to_owned).to_vec();
-    ctl(harness, "operator", alone.clone()).await.expect(REFUSED);
-    let approvals = harness.approvals(&format!("accept-writer shop {TARGET}")).await;
-    ctl(harness, "operator", [alone, approvals].concat()).await.expect(0);
+    let [designate, sign, force] =
+        manual::commands("docs/incident/no-writer.md", "No region may write", &[("us-east-1", TARGET)]);
+    harness.run_line_as("operator", &format!("{designate} --force")).await.expect(REFUSED);
+    for person in ["ann", "bob"] {
+        harness.run_line_as(person, &sign.replace("ann", person)).await.expect(0);
+    }
+    harness.run_line_as("operator", &force).await.expect(0);
 }
 
 /// Until people are asked which region writes, for this reason.
@@ -121,12 +112,12 @@ async fn without_coordinators_two_people_move_a_service_and_the_mesh_requires_wr
     until_peer_known(&harness, name, witness.split_once('=').expect("an address").1).await;
 
     // While a leader answers, nothing of this is possible.
-    let file = harness.path("early.order").display().to_string();
-    ctl(&harness, "operator", plan(&agent, &file)).await.expect(0);
+    let [plan, sign, run] = order_commands(&agent, "early.order");
+    harness.run_line_as("operator", &plan).await.expect(0);
     for person in ["ann", "bob"] {
-        ctl(&harness, person, sign(&file)).await.expect(0);
+        harness.run_line_as(person, &sign).await.expect(0);
     }
-    let early = ctl(&harness, "operator", run(&agent, &file)).await.expect(REFUSED);
+    let early = harness.run_line_as("operator", &run).await.expect(REFUSED);
     assert!(format!("{early:?}").contains("meshctl failover"), "{early:?}");
 
     for node in 1..=3 {
@@ -140,18 +131,18 @@ async fn without_coordinators_two_people_move_a_service_and_the_mesh_requires_wr
     harness.kill(&format!("agent-{name}"));
     harness.restart(&format!("agent-{name}"));
 
-    let file = harness.path("shop.order").display().to_string();
+    let [plan, sign, run] = order_commands(&agent, "shop.order");
     let deadline = Instant::now() + LONG_TIMEOUT;
-    while ctl(&harness, "operator", plan(&agent, &file)).await.code != 0 {
+    while harness.run_line_as("operator", &plan).await.code != 0 {
         assert!(Instant::now() < deadline, "the agent never answered: {}", harness.log(&format!("agent-{name}")));
         tokio::time::sleep(POLL_INTERVAL).await;
     }
-    ctl(&harness, "ann", sign(&file)).await.expect(0);
-    let alone = ctl(&harness, "operator", run(&agent, &file)).await.expect(REFUSED);
+    harness.run_line_as("ann", &sign).await.expect(0);
+    let alone = harness.run_line_as("operator", &run).await.expect(REFUSED);
     assert!(format!("{alone:?}").contains("signatures of 2 people"), "{alone:?}");
-    ctl(&harness, "bob", sign(&file)).await.expect(0);
+    harness.run_line_as("bob", &sign).await.expect(0);
 
-    let moved = execute_order(&harness, &agent, &file).await;
+    let moved = execute_order(&harness, &run).await;
     assert_eq!(moved["run"]["state"], "done", "{moved}");
     assert_eq!(moved["run"]["to"], TARGET, "{moved}");
     let generation = moved["run"]["generation"].as_u64().expect("a number");
@@ -191,12 +182,12 @@ async fn where_leases_decide_the_region_that_took_over_writes_alone_also_when_ev
         harness.kill(&format!("agent-{agent}"));
     }
     harness.region(lost, "down").await;
-    let file = harness.path("shop.order").display().to_string();
-    ctl(&harness, "operator", plan(&agent, &file)).await.expect(0);
+    let [plan, sign, run] = order_commands(&agent, "shop.order");
+    harness.run_line_as("operator", &plan).await.expect(0);
     for person in ["ann", "bob"] {
-        ctl(&harness, person, sign(&file)).await.expect(0);
+        harness.run_line_as(person, &sign).await.expect(0);
     }
-    let moved = execute_order(&harness, &agent, &file).await;
+    let moved = execute_order(&harness, &run).await;
     assert_eq!(moved["run"]["state"], "done", "{moved}");
     until_written(&writers, TARGET, WRITES).await;
 
@@ -241,17 +232,18 @@ async fn an_order_through_an_agent_that_missed_a_failover_is_refused_by_the_othe
     }
     harness.restart(&format!("agent-{name}"));
 
-    let (file, deadline) = (harness.path("shop.order").display().to_string(), Instant::now() + LONG_TIMEOUT);
-    while ctl(&harness, "operator", plan(&agent, &file)).await.code != 0 {
+    let [plan, sign, run] = order_commands(&agent, "shop.order");
+    let deadline = Instant::now() + LONG_TIMEOUT;
+    while harness.run_line_as("operator", &plan).await.code != 0 {
         assert!(Instant::now() < deadline, "the agent never answered: {}", harness.log(&format!("agent-{name}")));
         tokio::time::sleep(POLL_INTERVAL).await;
     }
     for person in ["ann", "bob"] {
-        ctl(&harness, person, sign(&file)).await.expect(0);
+        harness.run_line_as(person, &sign).await.expect(0);
     }
     // At first it is refused since the agent has just started.
     let output = loop {
-        let output = ctl(&harness, "operator", run(&agent, &file)).await;
+        let output = harness.run_line_as("operator", &run).await;
         if output.code != REFUSED || Instant::now() > deadline {
             break output;
         }

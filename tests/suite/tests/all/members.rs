@@ -22,11 +22,11 @@ use mesh_proto::v1::raft_client::RaftClient;
 use mesh_runtime::client::MeshClient;
 use mesh_runtime::renew;
 use mesh_runtime::tls::{Identities, TlsFiles};
-use mesh_suite::Harness;
 use mesh_suite::ctl::meshctl;
 use mesh_suite::harness::LONG_TIMEOUT;
 use mesh_suite::processes::Signal;
 use mesh_suite::writing::{LEASED, WRITES, until_written};
+use mesh_suite::{Harness, manual};
 use tokio::task::JoinSet;
 use tonic::{Code, Status};
 
@@ -38,22 +38,9 @@ fn followers(leader: &str) -> Vec<u64> {
 }
 
 /// A change of membership with the approvals of two people; refused ones are given again while a node catches up.
-async fn change(harness: &Harness, words: &[&str], decision: &str) {
+async fn change(harness: &Harness, command: &str, decision: &str) {
     let approvals = harness.approvals(&format!("membership {decision}")).await;
-    let mut args = vec!["admin", "cluster"];
-    args.extend(words);
-    args.extend(approvals.iter().map(String::as_str));
-    args.push("--yes");
-    let deadline = Instant::now() + LONG_TIMEOUT;
-    loop {
-        let output = harness.ctl(&args).await;
-        if output.code == 0 {
-            return;
-        }
-        assert!(output.code == 3 || output.code == 5, "{output:?}");
-        assert!(Instant::now() < deadline, "{words:?}: {output:?}");
-        tokio::time::sleep(Duration::from_millis(200)).await;
-    }
+    harness.until_accepted(&format!("{command} {}", approvals.join(" "))).await;
 }
 
 #[tokio::test]
@@ -79,9 +66,13 @@ async fn a_coordinator_without_its_disk_is_no_member_until_it_has_a_new_id() {
 
     let region = REGIONS[usize::try_from(lost).expect("small") - 1];
     let address = harness.start_coordinator(4, region).await;
-    let unsigned = harness.ctl(&["admin", "cluster", "add", "4", &address, "--region", region, "--yes"]).await;
+    let removal = format!("remove {lost}");
+    let values = [("10.0.4.7:7001", address.as_str()), ("us-west-2", region), ("remove 2", &removal)];
+    let [list, add, promote, transfer, remove] = manual::commands("docs/admin/membership.md", "Membership", &values);
+    harness.run_line(&list).await.expect(0).assert_contains(region);
+    let unsigned = harness.run_line(&add).await;
     assert!(unsigned.code != 0 && unsigned.stderr.contains("approv"), "{unsigned:?}");
-    change(&harness, &["add", "4", &address, "--region", region], &format!("add-learner 4 {address}")).await;
+    change(&harness, &add, &format!("add-learner 4 {address}")).await;
     let member = |id: u64| {
         let harness = &harness;
         async move {
@@ -90,9 +81,9 @@ async fn a_coordinator_without_its_disk_is_no_member_until_it_has_a_new_id() {
         }
     };
     assert!(!member(4).await.expect("a learner").voter, "a learner has no vote yet");
-    change(&harness, &["promote", "4"], "promote 4").await;
+    change(&harness, &promote, "promote 4").await;
     assert!(member(4).await.expect("a voter").voter);
-    change(&harness, &["remove", &lost.to_string()], &format!("remove {lost}")).await;
+    change(&harness, &remove, &removal).await;
     assert!(member(lost).await.is_none());
     harness.kill(&name);
 
@@ -100,7 +91,7 @@ async fn a_coordinator_without_its_disk_is_no_member_until_it_has_a_new_id() {
     let deadline = Instant::now() + LONG_TIMEOUT;
     while harness.leader().await != "coordinator-4" {
         assert!(Instant::now() < deadline, "node 4 never led");
-        let output = harness.ctl(&["admin", "cluster", "transfer-leader", "4", "--yes"]).await;
+        let output = harness.run_line(&transfer).await;
         assert!([0, 3, 5].contains(&output.code), "{output:?}");
     }
     harness.until_all_connected().await;
@@ -210,7 +201,8 @@ async fn a_removed_coordinators_certificate_neither_renews_nor_votes_nor_imperso
     let writers = harness.writers(LOST).await;
     let region = REGIONS[2];
     let address = harness.start_coordinator(4, region).await;
-    change(&harness, &["add", "4", &address, "--region", region], &format!("add-learner 4 {address}")).await;
+    let add = format!("meshctl admin cluster add 4 {address} --region {region}");
+    change(&harness, &add, &format!("add-learner 4 {address}")).await;
     let deadline = Instant::now() + LONG_TIMEOUT;
     while harness
         .mesh()
@@ -237,7 +229,7 @@ async fn a_removed_coordinators_certificate_neither_renews_nor_votes_nor_imperso
             assert_ne!(status.code(), Code::PermissionDenied, "a member is authorized: {status}");
         }
     }
-    change(&harness, &["remove", "4"], "remove 4").await;
+    change(&harness, "meshctl admin cluster remove 4", "remove 4").await;
     let deadline = Instant::now() + LONG_TIMEOUT;
     for address in &others {
         loop {

@@ -15,11 +15,11 @@ use std::time::{Duration, Instant};
 
 use aws_sdk_route53::types::RrType;
 use mesh_core::model::ids::ServiceId;
-use mesh_suite::Harness;
 use mesh_suite::application::{Dataset, MigratingApplication};
 use mesh_suite::external_client::{ExternalClient, ZONE, set};
 use mesh_suite::harness::LONG_TIMEOUT;
 use mesh_suite::policies::limit_to_manifests;
+use mesh_suite::{Harness, manual};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 
@@ -370,10 +370,13 @@ async fn no_acknowledged_write_is_lost_in_a_cutover_and_its_rollback_whichever_p
 #[tokio::test]
 async fn a_migration_continues_through_kills_and_can_be_rolled_back_until_two_people_end_it() {
     let Some(mut harness) = start(&[SHOP, STORE], "2s").await else { return };
+    let [dry_run, begin, show_status, cutover, finish] =
+        manual::commands("docs/guides/migration.md", "Migrate to another region", &[("serverless-app", STORE)]);
+    harness.until_accepted(&dry_run).await;
     let slow = harness.path(&format!("infra-{SHOP}")).join("slow");
     std::fs::write(&slow, "").expect("it can be written");
     for service in [SHOP, STORE] {
-        harness.ctl(&["migrate", "start", service, "--yes"]).await.expect(0);
+        harness.run_line(&begin.replace(STORE, service)).await.expect(0);
         for (person, step) in [("bob", "prepare.rollback"), ("ann", "prepare.inventory"), ("ann", "prepare.customers")]
         {
             approve(&harness, person, service, step).await;
@@ -394,14 +397,14 @@ async fn a_migration_continues_through_kills_and_can_be_rolled_back_until_two_pe
         until(&harness, service, "the cutover is asked for", awaits_approval("cutover.go")).await;
         assert_eq!(active(&harness, service).await, EAST);
         harness
-            .ctl(&["status", service, "--migration"])
+            .run_line(&show_status.replace(STORE, service))
             .await
             .expect(0)
             .assert_contains(&format!("meshctl migrate cutover {service}"));
     }
 
     for service in [SHOP, STORE] {
-        harness.ctl_as("ann", &["migrate", "cutover", service, "--yes", "--no-wait"]).await.expect(0);
+        harness.run_line_as("ann", &format!("{cutover} --no-wait").replace(STORE, service)).await.expect(0);
     }
     let leader = harness.leader().await;
     harness.kill(&leader);
@@ -428,13 +431,9 @@ async fn a_migration_continues_through_kills_and_can_be_rolled_back_until_two_pe
     assert_eq!(compared["equal"], true, "the old region has what the new one has written: {compared}");
 
     until(&harness, STORE, "the old region is asked for", awaits_approval("finish.approval")).await;
-    harness
-        .ctl_as("ann", &["migrate", "finish", STORE, "--yes"])
-        .await
-        .expect(0)
-        .assert_contains("Signatures still needed: 1");
+    harness.run_line_as("ann", &finish).await.expect(0).assert_contains("Signatures still needed: 1");
     kill_all(&mut harness).await;
-    harness.ctl_as("bob", &["migrate", "finish", STORE, "--yes"]).await.expect(0);
+    harness.run_line_as("bob", &finish).await.expect(0);
     until(&harness, STORE, "the old region is removed", awaits_approval("cleanup.documents")).await;
     kill_all(&mut harness).await;
     approve(&harness, "bob", STORE, "cleanup.documents").await;

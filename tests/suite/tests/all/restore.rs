@@ -17,9 +17,9 @@ use mesh_core::state::run::RunState;
 use mesh_demo::failover_report::writers_max;
 use mesh_demo::region_loss::LOST;
 use mesh_demo::shop::{NEW, SERVICE};
-use mesh_suite::Harness;
 use mesh_suite::harness::{LONG_TIMEOUT, describe};
 use mesh_suite::writing::{LEASED, WRITES, until_written};
+use mesh_suite::{Harness, manual};
 
 fn config(harness: &Harness, node: u64) -> PathBuf {
     harness.deployment.layout.dir.join(format!("coordinator-{node}")).join("coordinator.toml")
@@ -126,7 +126,8 @@ async fn a_mesh_that_lost_every_disk_continues_from_its_backup_and_moves_a_servi
     assert!(refused.code != 0 && format!("{refused:?}").contains("service enable"), "{refused:?}");
     let unnamed = harness.ctl(&["service", "enable", "shop", "--yes"]).await;
     assert!(unnamed.code != 0 && format!("{unnamed:?}").contains("--writer"), "{unnamed:?}");
-    harness.ctl(&["service", "enable", "shop", "--writer", "us-east-1", "--yes"]).await.expect(0);
+    let [designate, _, _] = manual::commands("docs/incident/no-writer.md", "No region may write", &[]);
+    harness.run_line(&designate).await.expect(0);
     let output = harness
         .ctl(&["--json", "failover", "--to", "us-west-2", "--service", "shop", "--yes", "--no-wait"])
         .await
