@@ -29,6 +29,7 @@ mod copies;
 pub(super) mod divergence;
 mod host_files;
 mod rebuild;
+mod start_block;
 mod upstream;
 
 use copies::DirectoryCopies;

@@ -81,6 +81,32 @@ async fn writes_behind_the_fence_can_be_read_from_a_copy_that_no_later_attempt_c
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_server_cannot_start_during_or_after_an_unfinished_rewind() {
+    let Some(mut harness) = Harness::start().await else { return };
+    let mut run = switched_over(&harness).await;
+    harness.pair.primary.sql(LATE_ROWS).await.expect("written");
+    harness.pair.primary.stop();
+    // The host reboots when pg_rewind has removed the fence, before the agent can do anything else.
+    let bin = rejoin_config(&harness).await.bin_dir.expect("it is named");
+    let rewind = std::fs::read_to_string(bin.join("pg_rewind")).expect("a script").replace("exec ", "");
+    let (programs, data) = (bin.display(), harness.pair.primary.data.display());
+    let boot = format!("[ $? = 0 ] && {programs}/postgres --single -D {data} template1 2> {programs}/boot.log");
+    std::fs::write(bin.join("pg_rewind"), format!("{rewind}{boot}\nexit 1\n")).expect("a script");
+    std::fs::write(bin.join("pg_basebackup"), "#!/bin/sh\nexit 1\n").expect("a script");
+    assert_ne!(attempt(&mut run).await.result, OutcomeResult::Done);
+    let during = std::fs::read_to_string(bin.join("boot.log")).expect("pg_rewind succeeded");
+    let after = harness.pair.primary.start().await.expect_err("it must not start").to_string();
+    for log in [during, after] {
+        assert!(log.contains("unfinished-mesh-rewind"), "{log}");
+    }
+
+    run.providers = providers(&harness.credentials, rejoin_config(&harness).await).await;
+    let copies = retained_directories(&run.rejoin().await);
+    assert_eq!(harness.pair.primary.value("SELECT pg_is_in_recovery()").await.expect("it answers"), "t");
+    assert_eq!(rows_in(copies.first().expect("a copy"), &harness.pair.primary), (1..=30).collect());
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_transaction_that_was_open_at_the_fork_is_kept() {
     let Some(harness) = Harness::start().await else { return };
     let client = harness.pair.primary.connect(MESH).await.expect("a session");

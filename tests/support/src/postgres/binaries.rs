@@ -69,7 +69,7 @@ pub fn wrappers_in(bin_dir: &Path, into: &Path, namespace: Option<&Path>) -> std
     std::fs::create_dir_all(&directory)?;
     let user =
         other_user().map_or_else(String::new, |(user, group)| format!("--reuid={user} --regid={group} --clear-groups"));
-    for name in ["pg_ctl", "pg_rewind", "pg_basebackup", "pg_controldata", "pg_waldump"] {
+    for name in ["postgres", "pg_ctl", "pg_rewind", "pg_basebackup", "pg_controldata", "pg_waldump"] {
         let path = directory.join(name);
         let mut file = std::fs::File::create(&path)?;
         writeln!(file, "#!/bin/sh\nexec {enter}setpriv {user} -- {}/{name} \"$@\"", bin_dir.display())?;

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use super::{Host, run};
 use crate::postgres::provider::connect::Session;
 
-const PROGRAMS: [&str; 5] = ["pg_ctl", "pg_controldata", "pg_waldump", "pg_rewind", "pg_basebackup"];
+const PROGRAMS: [&str; 6] = ["postgres", "pg_ctl", "pg_controldata", "pg_waldump", "pg_rewind", "pg_basebackup"];
 const SETTINGS_SQL: &str = "SELECT json_build_object(
   'major', current_setting('server_version_num')::int / 10000,
   'hot_standby', current_setting('hot_standby')::bool,

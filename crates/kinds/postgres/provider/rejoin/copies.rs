@@ -105,6 +105,8 @@ impl DirectoryCopies {
             self.clear_partial()?;
             return Err(format!("{} could not be copied, so it was not rewound: {error}", self.directory.display()));
         }
+        // People start a copy to read it.
+        super::start_block::clear(&partial)?;
         self.retain_partial()
     }
 

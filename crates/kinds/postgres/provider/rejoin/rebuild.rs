@@ -10,7 +10,7 @@ use super::control::ControlData;
 use super::copies::DirectoryCopies;
 use super::divergence::Lineage;
 use super::upstream::{self, Upstream};
-use super::{Replication, divergence, host_files};
+use super::{Replication, divergence, host_files, start_block};
 use crate::postgres::provider::connect::{OBSERVER_SESSION_NAME, Session, literal};
 use crate::postgres::provider::host::config::{STANDBY_SIGNAL, ServerConfig, StartOptions};
 use crate::postgres::provider::host::{Host, files, run};
@@ -51,11 +51,11 @@ impl Rebuild {
                 && local.position() >= source.flush_lsn
         }) {
             // Somebody may have rebuilt it after a failed attempt.
+            start_block::clear(&self.host.directory)?;
             files::remove(&self.host.rewind_marker())?;
             return host_files::discard(&self.host).map(|()| "nothing to do");
         }
         host_files::recover(&self.host)?;
-        self.keep_in_recovery()?;
         let is_streaming = local.as_ref().is_some_and(|local| local.streaming);
         let (upstream, mut end) = (self.upstream(&session, is_streaming).await?, None);
         if let Some(state) = local {
@@ -143,7 +143,10 @@ impl Rebuild {
     ) -> Result<&'static str, String> {
         let can_rewind = self.prepare_rewind(source, control).await?;
         host_files::save(&self.host)?;
-        let rewound = if can_rewind { self.rewind(upstream).await } else { Err("a rewind is not possible".to_owned()) };
+        let rewound = match control.filter(|_| can_rewind) {
+            Some(control) => self.rewind(control, upstream).await,
+            None => Err("a rewind is not possible".to_owned()),
+        };
         if let Err(refusal) = &rewound {
             tracing::warn!(refusal, "the data directory is rebuilt from a base backup");
             if let Err(reason) = self.base_backup(source, upstream, is_copied).await {
@@ -175,30 +178,33 @@ impl Rebuild {
         slots::has_wal_from(&session, needed.unwrap_or_default()).await
     }
 
-    async fn rewind(&self, upstream: &Upstream) -> Result<(), String> {
+    /// The server cannot start from the first change until it is a complete standby, also if this fails.
+    async fn rewind(&self, control: &ControlData, upstream: &Upstream) -> Result<(), String> {
         let (directory, mut command) = (&self.host.directory, upstream::client(&self.host, "pg_rewind"));
-        command.args(["--write-recovery-conf", "--source-server", &upstream.conninfo, "-D"]).arg(directory);
-        let config_file = StartOptions::read(directory).config_file();
-        if config_file != directory.join("postgresql.conf") {
-            command.arg("--config-file").arg(config_file);
+        command.args(["--no-ensure-shutdown", "--source-server", &upstream.conninfo, "-D"]).arg(directory);
+        if control.shutdown_at.is_none() && !directory.join(STANDBY_SIGNAL).exists() {
+            self.recover_from_crash().await?;
         }
         files::replace(&self.host.rewind_marker(), "")?;
-        let rewound = run(&mut command).await;
-        self.keep_in_recovery()?;
-        rewound?;
+        start_block::set(directory)?;
+        if self.host.is_running().await {
+            return Err(RESTARTED.to_owned());
+        }
+        run(&mut command).await?;
         host_files::restore(&self.host, directory)?;
         upstream.configure(directory)?;
         // pg_rewind leaves the slots if it has nothing to rewind. They would retain WAL for ever.
         let slots =
             std::fs::read_dir(directory.join("pg_replslot")).map_err(|error| files::describe(directory, &error))?;
-        slots.flatten().try_for_each(|slot| files::remove(&slot.path()))
+        slots.flatten().try_for_each(|slot| files::remove(&slot.path()))?;
+        start_block::clear(directory)
     }
 
-    /// An interrupted pg_rewind may have removed the fence, and a reboot would then start a second primary.
-    fn keep_in_recovery(&self) -> Result<(), String> {
-        let signal = self.host.directory.join(STANDBY_SIGNAL);
-        let is_half_rewound = self.host.rewind_marker().exists() && self.host.directory.join("PG_VERSION").exists();
-        if is_half_rewound && !signal.exists() { files::replace(&signal, "") } else { Ok(()) }
+    /// pg_rewind needs a clean shutdown, and cannot run a server whose start is blocked. Single-user mode admits no client.
+    async fn recover_from_crash(&self) -> Result<(), String> {
+        let (directory, mut command) = (&self.host.directory, self.host.command("postgres"));
+        let config_file = format!("config_file={}", StartOptions::read(directory).config_file().display());
+        run(command.args(["--single", "-D"]).arg(directory).args(["-c", &config_file, "template1"])).await.map(drop)
     }
 
     /// The directory is replaced only by a complete backup.
