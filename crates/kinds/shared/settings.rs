@@ -42,6 +42,7 @@ pub enum Risk {
     /// Some resolvers may answer a name from a zone that the mesh does not change.
     OtherDnsZone,
     /// PostgreSQL reports success without its standby if the wait is cancelled, or `synchronous_commit` is lowered.
+    /// With `on-standby-loss: continue`, it also does so beside an unreachable standby that somebody has promoted.
     UnconfirmedCommits,
 }
 

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use super::synchronous::check_no_blocked_commits;
 use super::{AGENTS_MAX, ApplyResult, SERVICES_MAX, StateChange, conflict, invalid, not_found, precondition};
 use crate::auth::AccessRole;
 use crate::auth::denied::Principal;
@@ -67,6 +68,7 @@ impl ClusterState {
             Some(service) => {
                 self.check_migration_compatible(service, manifest)?;
                 self.check_failback_target(service, manifest)?;
+                check_no_blocked_commits(service, manifest)?;
                 updated_service(service, manifest, self.mutating_run(service))?
             }
             None if self.services.len() >= SERVICES_MAX => {

@@ -8,6 +8,7 @@ use super::leases::skip_remaining_fence_steps;
 use super::runs::log_event;
 use super::{ApplyResult, StateChange, conflict, precondition};
 use crate::lease::FenceProof;
+use crate::manifest::Manifest;
 use crate::model::ids::{RegionId, RunId, ServiceId};
 use crate::model::time::Timestamp;
 use crate::plan::{Plan, PlanKind, PredictedLoss};
@@ -80,6 +81,18 @@ pub(super) fn check_protection(service: &Service, plan: &Plan) -> Result<(), Ref
     let expects_no_loss = plan.kind == PlanKind::Failover && plan.loss == PredictedLoss::Nothing;
     if expects_no_loss && service.manifest.is_synchronous() && !service.is_protected_by(&plan.to) {
         return Err(conflict(format!("{} is no longer the synchronous standby: make the plan again", plan.to)));
+    }
+    Ok(())
+}
+
+/// Without `synchronous`, the mesh would neither release the waiting commits nor report them.
+pub(super) fn check_no_blocked_commits(service: &Service, manifest: &Manifest) -> Result<(), Refusal> {
+    if service.open_alert(AlertKind::CommitsBlocked).is_some() && !manifest.is_synchronous() {
+        return Err(precondition(format!(
+            "commits in {} wait for a standby, and removing `synchronous` would not release them: first restore the \
+             standby, or set `on-standby-loss: continue` with the service enabled",
+            service.active
+        )));
     }
     Ok(())
 }

@@ -45,10 +45,21 @@ pub(super) fn due(
     let (manifest, active) = (&service.manifest, &service.active);
     let resolve = |kind| open_alert(service, kind).map(|_| resolve_alert(service, kind));
     let raise = |kind, text| record_drift(service, kind, active, DriftPhase::Blocked, text);
-    let Some(stalls) = stall_watch(manifest, active).filter(|_| service.enabled) else {
+    let Some(stalls) = stall_watch(manifest, active) else {
         return [AlertKind::NotSynchronous, AlertKind::CommitsBlocked].into_iter().filter_map(resolve).collect();
     };
     let read = |step: &Step| readings::latest(cluster, service, step, evidence);
+    let stall = read(&stalls);
+    let is_stalled =
+        stall.is_some_and(|it| it.state == FenceState::Partial && it.at.since(it.since) >= manifest.policy.sustained);
+    let blocked = match is_stalled {
+        true => raise(AlertKind::CommitsBlocked, format!("commits in {active} wait for a standby that confirms none")),
+        false => stall.filter(|it| it.state == FenceState::Fenced).and_then(|_| resolve(AlertKind::CommitsBlocked)),
+    };
+    // Commits wait whether or not the mesh may act.
+    if !service.enabled {
+        return blocked.into_iter().chain(resolve(AlertKind::NotSynchronous)).collect();
+    }
     if let Some(standby) = &service.synchronous_standby
         && writer(cluster, service) == active
         && standby_watch(manifest, active, standby)
@@ -59,9 +70,6 @@ pub(super) fn due(
             format!("{active} can commit without {standby}: a setting has changed, or another standby has its name");
         return Vec::from_iter(raise(AlertKind::NotSynchronous, text));
     }
-    let stall = read(&stalls);
-    let is_stalled =
-        stall.is_some_and(|it| it.state == FenceState::Partial && it.at.since(it.since) >= manifest.policy.sustained);
     // Without a reading the primary may be lost, and a change would only end the protection.
     if let Some(plan) = stall.and_then(|_| next_change(cluster, service, evidence, is_stalled)) {
         return vec![Command::StartRun {
@@ -81,10 +89,6 @@ pub(super) fn due(
     {
         return Vec::new();
     }
-    let blocked = match is_stalled {
-        true => raise(AlertKind::CommitsBlocked, format!("commits in {active} wait for a standby that confirms none")),
-        false => stall.filter(|it| it.state == FenceState::Fenced).and_then(|_| resolve(AlertKind::CommitsBlocked)),
-    };
     let asynchronous =
         asynchronous_text(cluster, service, evidence).and_then(|text| raise(AlertKind::NotSynchronous, text));
     blocked.into_iter().chain(asynchronous).collect()

@@ -28,10 +28,18 @@ pub(super) fn check_synchronous(manifest: &Manifest, problems: &mut Problems) {
         "`synchronous` works only with fences that need no agent",
         "use `lease-endpoint` or `watchdog`, or remove `fence`",
     );
+    let mut writers = manifest.primary().into_iter().flat_map(|region| manifest.writers(region, region)).flatten();
+    let second_writer = match writers.any(|writer| writer.synchronous().is_some_and(|steps| steps.may_release)) {
+        true => ". With `on-standby-loss: continue`, both servers commit if somebody promotes an unreachable standby",
+        false => "",
+    };
     problems.require(
         fencing.is_self_fencing() || manifest.accepts(Risk::UnconfirmedCommits),
         "accepted-risks",
-        "until it is fenced, an old primary reports success for commits whose wait is cancelled or turned off",
+        format!(
+            "until it is fenced, an old primary reports success for commits whose wait is cancelled or turned \
+             off{second_writer}"
+        ),
         format!("add a `lease-endpoint` fence, or {}", Risk::UnconfirmedCommits.acceptance_hint()),
     );
 }

@@ -67,6 +67,31 @@ fn waiting_commits_stay_protected_and_raise_an_alert() {
 }
 
 #[test]
+fn the_alert_lasts_as_long_as_commits_wait() {
+    let (mut cluster, by) = (protected(StandbyLoss::Wait), || "ann".to_owned());
+    observe(&mut cluster, 200, STALLED);
+    let manifest = Box::new(shop(&with_postgres()).manifest.clone());
+    let removal = Command::ApplyManifest { manifest, source: "b".to_owned(), by: by(), expected_version: 1 };
+    assert_refused(&mut cluster, at(201), &removal);
+    let disable = Command::SetEnabled { service: service("shop"), enabled: false, writer: None, by: by() };
+    assert_accepted(&mut cluster, at(202), &disable);
+    observe(&mut cluster, 203, STALLED);
+    assert!(shop(&cluster).open_alert(AlertKind::CommitsBlocked).is_some());
+    observe(&mut cluster, 204, ASYNCHRONOUS);
+    assert_accepted(&mut cluster, at(205), &removal);
+}
+
+#[test]
+fn the_risk_of_continuing_names_a_promoted_standby() {
+    for on_loss in [StandbyLoss::Wait, StandbyLoss::Continue] {
+        let mut manifest = shop(&configured(on_loss)).manifest.clone();
+        manifest.accepted_risks.clear();
+        let is_named = validation::check(&manifest)[0].message.contains("promotes an unreachable standby");
+        assert_eq!(is_named, on_loss == StandbyLoss::Continue);
+    }
+}
+
+#[test]
 fn a_changed_setting_ends_the_protection_until_it_is_proven_again() {
     let mut cluster = protected(StandbyLoss::Wait);
     let planned = start(&cluster, WEST);
