@@ -3,15 +3,17 @@
 
 use std::collections::BTreeMap;
 
+use super::order::dependencies_in;
 use crate::health::loss::{LagSample, Onset, expected, onset, samples};
 use crate::health::{self, Evidence, OBSERVER_TIMEOUT, Observer};
 use crate::manifest::RegionRole;
 use crate::model::ids::RegionId;
 use crate::model::text::format_duration;
-use crate::plan::PredictedLoss;
+use crate::plan::{PlanKind, PredictedLoss};
 use crate::policy::progress::standby::targets;
 use crate::state::health::{HealthStatus, RegionHealth};
 use crate::state::readiness::ReadinessBlocker;
+use crate::state::run::{Run, RunState};
 use crate::state::{ClusterState, Service};
 
 /// The reasons why a region is not ready as the target.
@@ -48,10 +50,22 @@ pub(super) fn blockers(
     }
     let leaving = cluster.services.values().filter_map(|service| cluster.runs.get(service.current_run.as_ref()?));
     let mut leaving = leaving.filter(|run| run.plan.kind.moves() && run.plan.from == *to && !run.has_moved());
-    if let Some(run) = leaving.next() {
-        reasons.push(format!("run {} is moving the service out of it", run.id));
+    if let Some(run) = leaving.find(|run| must_wait_for(cluster, service, run, evidence)) {
+        reasons.push(format!("run {} is moving {} out of it", run.id, run.plan.service));
     }
     reasons
+}
+
+/// Whether a run that leaves a region keeps the service from moving there. The run of an unrelated service does so only
+/// while it can proceed, and a switchover to the region that has failed cannot. A dependency may be fenced in the target
+/// (invariant BlastCap).
+fn must_wait_for(cluster: &ClusterState, service: &Service, run: &Run, evidence: &Evidence) -> bool {
+    let is_stuck = run.state != RunState::Running
+        || cluster.halt_reason(run, evidence.now).is_some()
+        || (run.plan.kind == PlanKind::Switchover && run.plan.to == service.active);
+    !is_stuck
+        || run.plan.service == service.manifest.service
+        || dependencies_in(cluster, service, &run.plan.from).contains(&run.plan.service)
 }
 
 fn no_agents_reason(region: &RegionId, evidence: &Evidence) -> String {

@@ -6,11 +6,13 @@ use std::time::Duration;
 use super::harness::{EU, Harness, down};
 use crate::controller::evaluation::{Conclusion, evaluate, recommended};
 use crate::controller::readiness::{NotReadyCause, ReadinessBlocker, ReadinessChecks, StandbyReadiness};
-use crate::fixtures::{EAST, WEST, region, service};
+use crate::fixtures::{EAST, HASH, WEST, region, service};
 use crate::health::Evidence;
 use crate::manifest::{AutomaticMode, Standby};
-use crate::model::ids::RegionId;
+use crate::model::ids::{RegionId, RunId};
+use crate::planner::plan_switchover;
 use crate::state::Command;
+use crate::state::run::{Run, RunCause, RunState};
 
 /// Europe is the closer copy.
 fn harness() -> Harness {
@@ -109,4 +111,25 @@ fn a_person_who_repeats_a_failover_without_a_region_does_not_send_the_service_ba
     let reason = recommended(&harness.cluster, &harness.cluster.services[&service("shop")], &harness.evidence());
     let reason = reason.expect_err("it has moved");
     assert!(reason.contains("already moved to us-west-2") && reason.contains("--to"), "{reason}");
+}
+
+#[test]
+fn a_stuck_switchover_out_of_the_target_blocks_only_the_services_that_depend_on_it() {
+    for (to, state, is_dependency, is_blocked) in [
+        (EU, RunState::Running, false, true),
+        (EU, RunState::RollingBack, false, false),
+        (EAST, RunState::Running, false, false),
+        (EAST, RunState::RollingBack, true, true),
+    ] {
+        let mut harness = harness().with_services(&["db"]);
+        harness.region_health.remove(&region(EU));
+        harness.shop().manifest.depends_on.extend(is_dependency.then(|| service("db")));
+        let (id, other) = (RunId::new("db-g1").expect("a name"), harness.service_mut("db"));
+        other.active = region(WEST);
+        let plan = plan_switchover(other, &region(to)).expect("a plan");
+        other.current_run = Some(id.clone());
+        let run = Run::new(id.clone(), &plan, HASH, "ann", &RunCause::Manual, harness.now);
+        harness.cluster.runs.insert(id, Run { state: state.clone(), ..run });
+        assert_eq!(harness.fails_over(), !is_blocked, "to {to}, {state:?}: {:?}", harness.evaluate().conclusion);
+    }
 }
