@@ -11,6 +11,7 @@ use super::regions::{claimed_by, fence_blocker, writer};
 use super::{alert_kind, has_run, is_down, open_alert, record_drift, resolve_alert, watched_fences};
 use crate::health::signal::{FenceState, Reading};
 use crate::health::{Evidence, LEADER_WARMUP, Observation};
+use crate::lease::FenceProof;
 use crate::manifest::StandbyServes;
 use crate::model::ids::{RegionId, RunId, StepId};
 use crate::model::role::StepRole;
@@ -18,7 +19,7 @@ use crate::model::text::format_duration;
 use crate::plan::{Direction, Step, TargetSystem};
 use crate::state::alert::{AlertKind, DriftPhase};
 use crate::state::run::{Run, RunState};
-use crate::state::{ClusterState, Command, Service};
+use crate::state::{AuthorityState, ClusterState, Command, Service};
 
 const KINDS: [AlertKind; 2] = [AlertKind::SecondWriter, AlertKind::FenceDrift];
 /// A failover accepts a standby that was promoted by hand, but not once it is fenced. People get this long to start one.
@@ -210,8 +211,13 @@ impl FenceMonitor<'_> {
             true => format!("{resource} accepts writes, although {writer} is the region that writes."),
             false => format!("{resource} is open, although {writer} is the region that serves."),
         };
-        let summary =
-            if is_database { format!("Now two databases accept writes: {unfenced}") } else { unfenced.clone() };
+        let summary = match is_database {
+            true if self.was_left_by_lease(&fence.region) => {
+                format!("{unfenced} Its lease has expired, so only clients that bypass the lease fence can write.")
+            }
+            true => format!("Now two databases accept writes: {unfenced}"),
+            false => unfenced.clone(),
+        };
         Some(match response {
             DriftResponse::Wait => return None,
             DriftResponse::Fence => (DriftPhase::Correcting, format!("{summary} The mesh fences it again.")),
@@ -263,8 +269,21 @@ impl FenceMonitor<'_> {
             }
             (false, _) => format!("A fence in {region} was open, although {writer} is the region that serves."),
         };
-        let text = format!("{summary} {region} is fenced now. Find out what opened it, or it may open again.");
+        let advice = match kind == AlertKind::SecondWriter && self.was_left_by_lease(region) {
+            true => {
+                "This is expected once after a failover by lease. Only clients that bypass the lease fence could write."
+            }
+            false => "Find out what opened it, or it may open again.",
+        };
+        let text = format!("{summary} {region} is fenced now. {advice}");
         record_drift(service, kind, region, DriftPhase::Corrected, text)
+    }
+
+    /// Such a failover stops the region's clients, and leaves its database open until the region returns.
+    fn was_left_by_lease(&self, region: &RegionId) -> bool {
+        let state = self.service.authority.get(region).map(|authority| &authority.state);
+        matches!(state, Some(AuthorityState::Proven { proof: FenceProof::LeaseExpired { .. }, .. }))
+            && !self.service.rejoined.contains(region)
     }
 
     fn latest(&self, fence: &Step) -> Option<FenceReading> {

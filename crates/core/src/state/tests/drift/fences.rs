@@ -5,12 +5,13 @@ use crate::fixtures::{EAST, WEST, agent, at, region, service, start};
 use crate::health::signal::{FenceState, Reading};
 use crate::kinds::ResourceSpec;
 use crate::kinds::lambda::LambdaEventSource;
+use crate::lease::FenceProof;
 use crate::manifest::{Resource, WriterMode};
 use crate::state::alert::AlertKind;
 use crate::state::run::OutcomeResult;
 use crate::state::tests::deferred_fence::fail_over_unfenced;
 use crate::state::tests::{all_done, assert_refused, outcome, run_until_idle};
-use crate::state::{Command, RefusalCode, Service};
+use crate::state::{AuthorityState, Command, RefusalCode, Service};
 
 const REFENCE_ACTIONS: [&str; 2] = ["rds-fence us-east-1", "rds-reboot us-east-1"];
 
@@ -43,6 +44,21 @@ fn a_drifted_fence_pages_is_reapplied_and_its_writes_are_listed() {
     mesh.run_leader();
     mesh.assert_alert(AlertKind::SecondWriter, "two databases accept writes");
     assert_eq!(mesh.execute(), REFENCE_ACTIONS);
+}
+
+#[test]
+fn after_a_failover_by_lease_the_alert_names_the_clients_that_can_write() {
+    let mut mesh = drifted();
+    let shop = mesh.cluster.services.get_mut(&service("shop")).expect("the service");
+    let proof = FenceProof::LeaseExpired { waited: Duration::from_secs(5), promises: [].into() };
+    shop.authority.get_mut(&region(EAST)).expect("it was active").state =
+        AuthorityState::Proven { run: crate::state::tests::run_id(), proof };
+    mesh.run_leader();
+    mesh.assert_alert(AlertKind::SecondWriter, "only clients that bypass the lease fence");
+    assert_eq!(mesh.execute(), REFENCE_ACTIONS);
+    mesh.read(EAST, DATABASE, FenceState::Fenced);
+    mesh.run_leader();
+    mesh.assert_alert(AlertKind::SecondWriter, "expected once after a failover by lease");
 }
 
 #[test]
