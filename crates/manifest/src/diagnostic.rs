@@ -95,7 +95,7 @@ impl Diagnostics {
         for problem in validation::check(manifest) {
             let path = original_path(&problem.path);
             let is_consequence = reported.iter().any(|other| is_within(&path, other) || is_within(other, &path));
-            let is_unreliable = path == "writer" && has_resource_errors;
+            let is_unreliable = has_resource_errors && refers_to_resources(&path);
             if !is_consequence && !is_unreliable {
                 self.add(location_of(&path, locations), &path, problem.message, problem.hint);
             }
@@ -106,6 +106,12 @@ impl Diagnostics {
         self.items.sort_by(|a, b| (a.line, a.column, &a.path).cmp(&(b.line, b.column, &b.path)));
         self.items
     }
+}
+
+/// Whether the key is checked against `resources`, from which an entry with an error is left out.
+fn refers_to_resources(path: &str) -> bool {
+    let references = [("checks", ".resource"), ("safety", ".rule"), ("fence", ".database")];
+    path == "writer" || references.iter().any(|(list, key)| is_within(path, list) && path.ends_with(key))
 }
 
 /// Is `path` the node at `outer`, or inside it?

@@ -40,6 +40,15 @@ fn the_demote_fence_needs_a_data_directory() {
     );
 }
 
+#[test]
+fn an_error_in_a_resource_is_not_repeated_for_the_check_that_names_it() {
+    let name = "postgres-synchronous.yaml";
+    let problems =
+        mesh_manifest::parse(&example(name).replace("loss: continue", "loss: go"), name).expect_err("refused");
+    let paths: Vec<&str> = problems.iter().map(|problem| problem.path.as_str()).collect();
+    assert_eq!(paths, ["resources[0].postgresql.synchronous.on-standby-loss"]);
+}
+
 fn assert_refused(name: &str, old: &str, new: &str, message: &str) {
     let problems = mesh_manifest::parse(&example(name).replacen(old, new, 1), name).expect_err(message);
     assert!(problems.iter().any(|problem| problem.to_string().contains(message)), "{message}: {problems:?}");
