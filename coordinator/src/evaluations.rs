@@ -6,8 +6,11 @@ use std::time::Duration;
 
 use mesh_core::controller::evaluation::FailoverEvaluation;
 use mesh_core::controller::readiness::{ReadinessChecks, ReadinessTracker};
+use mesh_core::health::Evidence;
+use mesh_core::health::planned_restarts::PlannedRestarts;
 use mesh_core::model::ids::{AgentId, IntentSeq, ServiceId};
 use mesh_core::model::time::Timestamp;
+use mesh_core::state::ClusterState;
 
 /// The wait when the next evaluation is already due or almost due.
 const WAIT_MIN: Duration = Duration::from_millis(10);
@@ -27,6 +30,7 @@ struct TermState {
     readiness_checks: BTreeMap<ServiceId, ReadinessChecks>,
     /// Calls that a run waits for before it goes on to another target.
     blockers: Vec<(ServiceId, AgentId, IntentSeq)>,
+    restarts: PlannedRestarts,
 }
 
 impl Evaluations {
@@ -61,6 +65,15 @@ impl Evaluations {
         state.by_service.remove(service);
         state.readiness.remove(service);
         state.readiness_checks.remove(service);
+        state.restarts.forget(service);
+    }
+
+    pub fn record_restarts(&self, cluster: &ClusterState, service: &ServiceId, reported: &Evidence) {
+        self.lock().restarts.record(cluster, service, reported);
+    }
+
+    pub fn discount_restarts(&self, reported: Evidence) -> Evidence {
+        self.lock().restarts.discount(reported)
     }
 
     pub fn readiness_checks(&self, service: &ServiceId) -> Option<ReadinessChecks> {

@@ -29,8 +29,12 @@ impl ObserverSnapshot {
         Self { now, leader_since, instant, observers: observers.into() }
     }
 
-    /// The evidence that agents reported about `services`.
+    /// The evidence that agents reported about `services`, without the flaps that the mesh has caused.
     pub fn evidence<'a>(&self, node: &Node, services: impl IntoIterator<Item = &'a ServiceId>) -> Evidence {
+        node.evaluations.discount_restarts(self.reported(node, services))
+    }
+
+    fn reported<'a>(&self, node: &Node, services: impl IntoIterator<Item = &'a ServiceId>) -> Evidence {
         let (mut observations, mut readiness_checks) = (Vec::<Observation>::new(), BTreeMap::new());
         for service in services {
             observations.extend(node.signals.observations(service, self.now, self.instant));
@@ -77,7 +81,9 @@ pub fn evaluate_in(
     service: &Service,
     to: Option<&RegionId>,
 ) -> (FailoverEvaluation, Evidence) {
-    let evidence = snapshot.evidence(node, &with_dependencies(cluster, service));
+    let reported = snapshot.reported(node, &with_dependencies(cluster, service));
+    node.evaluations.record_restarts(cluster, &service.manifest.service, &reported);
+    let evidence = node.evaluations.discount_restarts(reported);
     let region_health = health::assess(service, &evidence);
     (evaluation::evaluate_target(cluster, &service.manifest.service, to, &region_health, &evidence), evidence)
 }

@@ -30,6 +30,7 @@ mod impact;
 pub mod latest_signal;
 pub mod loss;
 mod missing;
+pub mod planned_restarts;
 mod region;
 pub mod signal;
 pub mod sorted_cursor;

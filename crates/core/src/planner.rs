@@ -470,6 +470,9 @@ fn finish(
     if kind == PlanKind::Switchover {
         custom::append_drains(&service.manifest, &service.active, to, &mut steps)?;
     }
+    if kind.moves() {
+        warnings.extend(service.manifest.writers(&service.active, to).flatten().filter_map(|it| it.loss_warning()));
+    }
     if kind.moves() && service.manifest.is_synchronous() {
         warnings.push(format!("{to} commits without a standby until `meshctl service reprotect` has given it one"));
     }

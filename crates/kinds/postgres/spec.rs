@@ -102,6 +102,14 @@ impl PostgresInstance {
         format!("{}:{}", self.host, self.port)
     }
 
+    /// Its name in plans. A step on a Patroni cluster finds the leader when it runs.
+    pub fn label(&self) -> String {
+        match self.patroni {
+            Some(_) => format!("the Patroni cluster of {}", self.address()),
+            None => self.address(),
+        }
+    }
+
     /// Whether an agent or Patroni can restart it as a standby.
     pub const fn can_rejoin(&self) -> bool {
         self.data_directory.is_some() || self.patroni.is_some()

@@ -108,6 +108,8 @@ pub struct StepProperties {
     pub catch_up_accepts_standalone: bool,
     /// The rebuild is done only when the database replicates.
     pub rebuild_awaits_replication: bool,
+    /// The step and its undo may restart a server, which fails the health checks of its region.
+    pub restarts_server: bool,
 }
 
 impl StepProperties {
@@ -131,6 +133,7 @@ impl StepProperties {
         reports_log_position: false,
         catch_up_accepts_standalone: false,
         rebuild_awaits_replication: false,
+        restarts_server: false,
     };
 }
 

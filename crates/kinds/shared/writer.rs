@@ -33,6 +33,11 @@ pub trait Writer {
     /// Checks whether the target can take over. With `promoted_ok`, a manually promoted target is accepted.
     fn preflight(&self, promoted_ok: bool) -> StepDraft;
 
+    /// What a move loses although replication is complete.
+    fn loss_warning(&self) -> Option<String> {
+        None
+    }
+
     /// Checks in the source's region that the source can be fenced without loss, and rebuilt afterwards.
     fn check_source(&self) -> Option<StepDraft> {
         None

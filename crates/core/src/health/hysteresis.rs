@@ -14,7 +14,7 @@ use crate::model::time::Timestamp;
 /// Answers after which a change is forgotten.
 const WINDOW: u64 = 240;
 /// Changes that are remembered; more make no difference.
-const FLAPS_MAX: usize = 8;
+pub(super) const FLAPS_MAX: usize = 8;
 /// A flapping reading needs at most this many times the usual number of passes.
 const FLAP_FACTOR_MAX: u32 = 4;
 

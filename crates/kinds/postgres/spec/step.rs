@@ -161,55 +161,52 @@ impl StepSpec for PostgresStep {
         match self {
             Self::CheckReplica { instance, source, .. } => format!(
                 "check that {} is a replica of {} that can be promoted; changes nothing",
-                instance.address(),
-                source.address()
+                instance.label(),
+                source.label()
             ),
             Self::CheckHost { instance } => {
-                format!("check that {} can be restarted and rebuilt; changes nothing", instance.address())
+                format!("check that {} can be restarted and rebuilt; changes nothing", instance.label())
             }
-            Self::Checkpoint { instance } => format!("{}: CHECKPOINT", instance.address()),
+            Self::Checkpoint { instance } => format!("{}: CHECKPOINT", instance.label()),
             Self::NameStandby { instance } => {
-                format!("{}: set application_name in primary_conninfo", instance.address())
+                format!("{}: set application_name in primary_conninfo", instance.label())
             }
             Self::RequireStandby { instance, standby, .. } => {
-                format!("{}: set synchronous_standby_names to the name of {}", instance.address(), standby.address())
+                format!("{}: set synchronous_standby_names to the name of {}", instance.label(), standby.label())
             }
-            Self::ReleaseCommits { instance, .. } => format!("{}: empty synchronous_standby_names", instance.address()),
+            Self::ReleaseCommits { instance, .. } => format!("{}: empty synchronous_standby_names", instance.label()),
             Self::Pool { pool, action } => action.title(pool),
             Self::Fence { instance, .. } if instance.demotes() => {
-                format!("{}: restart as a standby without a primary; open sessions end", instance.address())
+                format!("{}: restart as a standby without a primary; open sessions end", instance.label())
             }
             Self::Unfence { instance } if instance.demotes() => {
-                format!("{}: make it the primary again", instance.address())
+                format!("{}: make it the primary again", instance.label())
             }
             Self::Fence { instance, .. } => format!(
                 "{}: connection limit 0 on every database, new transactions read-only, open sessions ended",
-                instance.address()
+                instance.label()
             ),
             Self::Unfence { instance } => {
-                format!("{}: restore the limits and settings that the fence recorded", instance.address())
+                format!("{}: restore the limits and settings that the fence recorded", instance.label())
             }
             Self::AwaitCaughtUp { instance } => {
-                format!("wait until {} has replayed the last WAL of the fenced primary", instance.address())
+                format!("wait until {} has replayed the last WAL of the fenced primary", instance.label())
             }
-            Self::AwaitLag { instance, source, lag_max } => format!(
-                "wait until {} is at most {} behind {}",
-                instance.address(),
-                duration(*lag_max),
-                source.address()
-            ),
+            Self::AwaitLag { instance, source, lag_max } => {
+                format!("wait until {} is at most {} behind {}", instance.label(), duration(*lag_max), source.label())
+            }
             Self::Clients { instance, source, percent } => format!(
                 "wait until {percent} % of the sessions of {} belong to applications that are connected to {}",
-                source.address(),
-                instance.address()
+                source.label(),
+                instance.label()
             ),
             Self::Promote { instance, .. } => {
-                format!("promote {} to a newer timeline and admit sessions there", instance.address())
+                format!("promote {} to a newer timeline and admit sessions there", instance.label())
             }
             Self::Rejoin { instance, source } => format!(
                 "make {} a replica of {}, by pg_rewind or else by a base backup; diverged data is copied first",
-                instance.address(),
-                source.address()
+                instance.label(),
+                source.label()
             ),
         }
     }
@@ -290,6 +287,8 @@ impl StepSpec for PostgresStep {
             database_fence: true,
             reports_log_position: matches!(self, Self::Fence { .. }),
             rebuild_awaits_replication: matches!(self, Self::Rejoin { .. }),
+            restarts_server: matches!(self, Self::Rejoin { .. })
+                || matches!(self, Self::Fence { instance, .. } | Self::Unfence { instance } if instance.demotes()),
             ..StepProperties::DEFAULT
         }
     }
@@ -314,8 +313,6 @@ impl StepSpec for PostgresStep {
 
     fn replication_problem(&self, output: &StepOutput) -> Option<String> {
         let Self::CheckReplica { source, .. } = self else { return None };
-        output
-            .standalone
-            .then(|| format!("it is not a replica, and no longer receives writes from {}", source.address()))
+        output.standalone.then(|| format!("it is not a replica, and no longer receives writes from {}", source.label()))
     }
 }

@@ -48,7 +48,12 @@ impl Writer for PostgresWriter<'_> {
         let peers = self.peers();
         let step =
             PostgresStep::CheckReplica { instance: self.new.clone(), source: self.old.clone(), promoted_ok, peers };
-        draft(format!("check that {} can be promoted", self.new.address()), step)
+        draft(format!("check that {} can be promoted", self.new.label()), step)
+    }
+
+    fn loss_warning(&self) -> Option<String> {
+        let abort = if self.old.demotes() { ", even if it is aborted or rolled back after the fence" } else { "" };
+        Some(format!("{}: this move empties unlogged tables, if there are any{abort}", self.name))
     }
 
     fn check_source(&self) -> Option<StepDraft> {
@@ -56,12 +61,12 @@ impl Writer for PostgresWriter<'_> {
     }
 
     fn check_host(&self) -> Option<StepDraft> {
-        let title = format!("check that {} can be restarted as a standby", self.old.address());
+        let title = format!("check that {} can be restarted as a standby", self.old.label());
         self.old.can_rejoin().then(|| draft(title, PostgresStep::CheckHost { instance: self.old.clone() }))
     }
 
     fn prepare_source(&self) -> Option<StepDraft> {
-        let title = format!("run a checkpoint on {}", self.old.address());
+        let title = format!("run a checkpoint on {}", self.old.label());
         self.old.demotes().then(|| draft(title, PostgresStep::Checkpoint { instance: self.old.clone() }))
     }
 
@@ -72,7 +77,7 @@ impl Writer for PostgresWriter<'_> {
 
     fn synchronous(&self) -> Option<SynchronousSteps> {
         let may_release = self.resource.synchronous?.on_standby_loss == StandbyLoss::Continue;
-        let (old, new) = (self.old.address(), self.new.address());
+        let (old, new) = (self.old.label(), self.new.label());
         let require = PostgresStep::RequireStandby {
             instance: self.old.clone(),
             standby: self.new.clone(),
@@ -92,20 +97,20 @@ impl Writer for PostgresWriter<'_> {
 
     fn await_lag(&self, lag_max: Duration) -> (String, ResourceStep) {
         let step = PostgresStep::AwaitLag { instance: self.new.clone(), source: self.old.clone(), lag_max };
-        (self.new.address(), ResourceStep::Postgresql(step))
+        (self.new.label(), ResourceStep::Postgresql(step))
     }
 
     fn fence(&self) -> Vec<StepDraft> {
         let method = if self.old.demotes() { "restart it as a standby" } else { "no sessions, no writes" };
         vec![StepDraft {
-            title: format!("fence {}: {method}", self.old.address()),
+            title: format!("fence {}: {method}", self.old.label()),
             action: ResourceStep::Postgresql(PostgresStep::Fence { instance: self.old.clone(), replica_ok: false }),
             undo: Some(ResourceStep::Postgresql(PostgresStep::Unfence { instance: self.old.clone() })),
         }]
     }
 
     fn catch_up(&self) -> StepDraft {
-        let title = format!("wait until {} has the last write of {}", self.new.address(), self.old.address());
+        let title = format!("wait until {} has the last write of {}", self.new.label(), self.old.label());
         draft(title, PostgresStep::AwaitCaughtUp { instance: self.new.clone() })
     }
 
@@ -116,7 +121,7 @@ impl Writer for PostgresWriter<'_> {
             .iter()
             .filter(|(_, other)| *other != self.new && other.data_directory.is_some() && other.patroni.is_none());
         let standbys = rejoining.map(|(region, _)| region.clone()).collect();
-        draft(format!("promote {}", self.new.address()), PostgresStep::Promote { instance: self.new.clone(), standbys })
+        draft(format!("promote {}", self.new.label()), PostgresStep::Promote { instance: self.new.clone(), standbys })
     }
 
     fn after_promotion(&self) -> Option<StepDraft> {
@@ -124,8 +129,7 @@ impl Writer for PostgresWriter<'_> {
     }
 
     fn watch_clients(&self, percent: u32) -> Option<StepDraft> {
-        let title =
-            format!("wait until {percent} % of the clients of {} use {}", self.old.address(), self.new.address());
+        let title = format!("wait until {percent} % of the clients of {} use {}", self.old.label(), self.new.label());
         Some(draft(title, PostgresStep::Clients { instance: self.new.clone(), source: self.old.clone(), percent }))
     }
 
@@ -134,8 +138,8 @@ impl Writer for PostgresWriter<'_> {
             format!(
                 "if {} has writes that {} lacks, its data directory is first copied to {directory}{}N on its \
                  host (N is the new timeline). Without disk space for that copy, the rejoin is refused",
-                self.new.address(),
-                self.old.address(),
+                self.new.label(),
+                self.old.label(),
                 PostgresStep::RETAINED_SUFFIX
             )
         });
@@ -143,7 +147,7 @@ impl Writer for PostgresWriter<'_> {
     }
 
     fn rejoin(&self, context: &ServiceContext<'_>) -> Option<RebuildStep> {
-        let title = format!("make {} a replica of {}", self.new.address(), self.old.address());
+        let title = format!("make {} a replica of {}", self.new.label(), self.old.label());
         Some(RebuildStep {
             draft: draft(title, PostgresStep::Rejoin { instance: self.new.clone(), source: self.old.clone() }),
             at_source: false,

@@ -1,14 +1,18 @@
 //! PostgreSQL with the `demote` fence and a PgBouncer in each region: pool 1 in the east, pool 2 in the west.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::{assert_accepted, done, outcome, run, run_until_idle};
 use crate::controller::drift::open_alert;
+use crate::controller::evaluation::tests::harness::lag;
 use crate::controller::leases::LeaseTable;
 use crate::controller::leases::due::proof_input;
 use crate::fixtures::{EAST, HASH, WEST, at, cluster, region, service};
+use crate::health::planned_restarts::PlannedRestarts;
+use crate::health::{Evidence, Observation};
 use crate::kinds::ResourceSpec;
-use crate::kinds::postgres::{PgBouncer, PostgresInstance, Postgresql};
+use crate::kinds::postgres::{Patroni, PgBouncer, PostgresInstance, Postgresql};
 use crate::manifest::{Fence, Resource};
 use crate::model::ids::{Generation, StepId};
 use crate::model::step_output::OTHER_HOST;
@@ -113,6 +117,54 @@ fn only_the_reaction_of_a_proxy_before_a_demoted_server_is_skipped() {
         leased.manifest.fence.fences = vec![fence];
         let input = proof_input(&cluster, &LeaseTable::default(), &name, &leased, run(&cluster), &east, Generation(1));
         assert_eq!(input.dead_man, Some(expected), "{read_back}");
+    }
+}
+
+#[test]
+fn the_plan_states_that_even_an_aborted_move_empties_unlogged_tables() {
+    for cluster in [switchover(), failover()] {
+        let warnings = &run(&cluster).plan.warnings;
+        assert!(warnings.iter().any(|it| it.contains("unlogged tables") && it.contains("aborted")), "{warnings:?}");
+    }
+}
+
+#[test]
+fn a_plan_names_a_patroni_cluster_and_not_its_member() {
+    let mut managed = shop(&with_pools()).clone();
+    let ResourceSpec::Postgresql(resource) = &mut managed.manifest.resources[0].kind else { panic!("PostgreSQL") };
+    let patroni = Patroni { other_members: Vec::new(), port: 8008, auth_file: None, ca_file: None };
+    resource.instances.values_mut().for_each(|instance| instance.patroni = Some(Box::new(patroni.clone())));
+    let plan = plan_switchover(&managed, &region(WEST)).expect("a plan");
+    assert!(plan.steps.iter().any(|step| step.title == "promote the Patroni cluster of pg.us-west-2:5432"));
+}
+
+#[test]
+fn only_the_flap_that_a_restart_by_the_mesh_causes_is_not_counted() {
+    let (before, mut fencing) = (switchover(), None);
+    let mut after = before.clone();
+    run_until_idle(&mut after, 2, &[], &mut |cluster, _, job| {
+        if job.action.name() == "postgres-fence" {
+            fencing.get_or_insert_with(|| cluster.clone());
+        }
+        Some(done(job))
+    });
+    let (fencing, mut restarts) = (fencing.expect("a fence"), PlannedRestarts::default());
+    for (cluster, reported, counted, rule) in [
+        (&before, 1, 1, "a flap before the restart counts"),
+        (&fencing, 2, 1, "the restart does not count"),
+        (&fencing, 3, 2, "one restart explains one flap"),
+        (&after, 2, 1, "the observer forgets the oldest flap"),
+        (&after, 1, 1, "and then the restart"),
+        (&after, 2, 2, "a later flap counts"),
+        (&fencing, 8, 8, "a count at its maximum may hide further flaps"),
+    ] {
+        let west = Observation { flaps: reported, ..lag("shop", 9_000, Duration::ZERO) };
+        let mut east = west.clone();
+        std::sync::Arc::make_mut(&mut east.signal).region = region(EAST);
+        let evidence = Evidence::new(at(9_000), at(0), BTreeMap::new(), vec![east, west]);
+        restarts.record(cluster, &service("shop"), &evidence);
+        let flaps: Vec<u32> = restarts.discount(evidence).observations.iter().map(|it| it.flaps).collect();
+        assert_eq!(flaps, [counted, reported], "{rule}");
     }
 }
 
