@@ -23,7 +23,7 @@ use crate::stats::{median, percentile, rounded};
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// In the old region before, in the new one after.
 const WRITES: usize = 50;
-/// Each move restarts a server. A region whose server restarts three times in a row counts as flapping.
+/// Each move restarts a server. After many restarts in a row, its region counts as flapping.
 const SWITCHOVERS_PER_MESH: usize = 4;
 /// The goal for the median, by the round trip between all regions. Other distances have no goal.
 const GOAL_MS: [(u64, f64); 2] = [(0, 250.0), (60, 600.0)];

@@ -64,6 +64,7 @@ pub(crate) struct Round<'a> {
     pub has_agent: [bool; 3],
     /// The regions in which an agent runs that the mesh can reach, with or without a leader.
     pub is_observed: [bool; 3],
+    pub has_emergency: bool,
     /// The time of the previous round.
     pub previous: u64,
     /// The mesh did nothing in this round and in the previous one.

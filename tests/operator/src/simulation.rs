@@ -153,6 +153,7 @@ impl Simulation {
             notifications: &self.notifications,
             has_agent,
             is_observed,
+            has_emergency: self.emergency.is_some(),
             previous,
             is_idle: was_idle && !self.is_busy,
         });

@@ -52,7 +52,7 @@ pub const OPERATOR_ADDRESS: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 1);
 const SEED: u64 = 4;
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const UP_TIMEOUT: Duration = Duration::from_secs(120);
-/// A server that was restarted several times counts as flapping for 240 health checks.
+/// A region that was cut off several times counts as flapping for 240 health checks.
 const FLAPPING_TIMEOUT: Duration = Duration::from_secs(270);
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(300);
 const EXIT_REFUSED: i32 = 3;

@@ -13,7 +13,7 @@ use crate::plan::{Action, Direction, PlanKind, Step, TargetSystem};
 use crate::policy::progress::approvals::{ApprovalScope, approval_scope};
 use crate::policy::progress::fence::unfences_target_hook;
 use crate::policy::progress::{
-    can_be_skipped, current_stall, has_essential_steps_left, one_way_step_taken, predecessors_settled,
+    can_be_skipped, current_stall, has_essential_steps_left, point_of_no_return, predecessors_settled,
     was_observed_promoted,
 };
 use crate::policy::{guard, migration};
@@ -89,6 +89,7 @@ impl ClusterState {
         {
             return Err(precondition(format!("run {id} has begun to change something")));
         }
+        let one_way = self.runs.get(id).and_then(|run| point_of_no_return(self.services.get(&run.plan.service)?, run));
         let unexpected_region = self.unexpected_active_region(id);
         let run = self.live_run(id)?;
         if run.has_moved() {
@@ -100,7 +101,7 @@ impl ClusterState {
             return self.abandon_rollback(id, by, reason);
         }
         check_stoppable(run)?;
-        if let Some(step) = one_way_step_taken(run) {
+        if let Some(step) = one_way {
             return self.abandon(id, by, reason, &step);
         }
         if let Some(active) = unexpected_region {

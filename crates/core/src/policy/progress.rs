@@ -7,8 +7,9 @@ use crate::model::ids::StepId;
 use crate::model::step_output::StepOutput;
 use crate::plan::{Action, Direction, FINAL_COPY, PlanKind, Reversibility, Step, StepRole};
 use crate::policy::safety;
-use crate::state::ClusterState;
-use crate::state::run::{ExecutionState, OutcomeResult, Run, RunState, Stall};
+use crate::state::alert::AlertKind;
+use crate::state::run::{ExecutionState, OutcomeResult, Run, RunCause, RunState, Stall, StepExecution};
+use crate::state::{ClusterState, Service};
 
 pub mod approvals;
 pub(crate) mod child_runs;
@@ -67,20 +68,43 @@ pub(crate) fn successors(run: &Run, id: &StepId) -> Vec<StepId> {
     successors
 }
 
-/// Whether `abort` would be accepted for this blocked run, as far as the run itself shows.
+/// Whether `abort` is certain to be accepted for this blocked run, as far as the run itself shows.
 pub(crate) fn can_abort(run: &Run) -> bool {
     let busy = run.open_intents().next().is_some();
-    match (&run.rollback, one_way_step_taken(run)) {
+    match (&run.rollback, one_way_step_taken(run).or_else(|| traffic_step_taken(run))) {
         (Some(_), _) => !busy,
         (None, Some(_)) => !busy && !has_essential_steps_left(run),
         (None, None) => true,
     }
 }
 
-/// Is a writer, a promotion or traffic still to be moved?
+/// The step after which an abort no longer rolls back. A failover with only hooks has no one-way step, but its undo would
+/// send clients from a region that writes to one that has failed.
+pub(crate) fn point_of_no_return(service: &Service, run: &Run) -> Option<String> {
+    one_way_step_taken(run).or_else(|| traffic_step_taken(run).filter(|_| was_source_failing(service, run)))
+}
+
+/// A step of a failover that may have sent clients to a target whose hooks are unfenced.
+fn traffic_step_taken(run: &Run) -> Option<String> {
+    let is_taken = |step: &&Step| run.work(&step.id, Direction::Forward).is_some_and(may_have_been_applied);
+    let mut taken = run.plan.steps.iter().filter(is_taken);
+    let has_opened = taken.clone().any(|step| fence::unfences_target_hook(&run.plan, step));
+    let traffic = taken.find(|step| step.action.role() == StepRole::Traffic)?;
+    (run.plan.kind == PlanKind::Failover && has_opened).then(|| traffic.id.to_string())
+}
+
+/// Whether the old region failed before the run began, so that the run's fence is not the cause.
+fn was_source_failing(service: &Service, run: &Run) -> bool {
+    let mut alerts =
+        AlertKind::REGION_DOWN.iter().chain([&AlertKind::Outage]).filter_map(|kind| service.alerts.get(kind));
+    matches!(run.cause, RunCause::Automatic { .. })
+        || alerts.any(|alert| alert.at <= run.started_at && alert.resolved_at.is_none_or(|end| end >= run.started_at))
+}
+
+/// Whether the target still lacks its writer, its traffic, or a resource that must be unfenced.
 pub(crate) fn has_essential_steps_left(run: &Run) -> bool {
     run.plan.steps.iter().any(|step| {
-        let essential = step.action.role().is_essential();
+        let essential = step.action.role().is_essential() || step.action.enables_writes();
         let state = run.steps.get(&step.id).map(|work| &work.forward.state);
         essential && !matches!(state, Some(ExecutionState::Done | ExecutionState::Skipped { .. }))
     })
@@ -146,13 +170,16 @@ pub(crate) fn one_way_step_taken(run: &Run) -> Option<String> {
         if is_approval {
             return (work.state == ExecutionState::Done).then(|| step.id.to_string());
         }
-        let taken = work.intents.iter().any(|intent| {
-            intent.outcome.as_ref().is_none_or(|outcome| match outcome.result {
-                OutcomeResult::Done | OutcomeResult::Unknown => true,
-                OutcomeResult::Refused { .. } => false,
-            })
-        });
-        taken.then(|| step.id.to_string())
+        may_have_been_applied(work).then(|| step.id.to_string())
+    })
+}
+
+fn may_have_been_applied(work: &StepExecution) -> bool {
+    work.intents.iter().any(|intent| {
+        intent.outcome.as_ref().is_none_or(|outcome| match outcome.result {
+            OutcomeResult::Done | OutcomeResult::Unknown => true,
+            OutcomeResult::Refused { .. } => false,
+        })
     })
 }
 

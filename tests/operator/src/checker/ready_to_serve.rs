@@ -69,7 +69,9 @@ impl Checker {
                     true => world.setup.has_stage(region),
                     false => resource.is_capacity() || region_of(&it.active) == region,
                 });
-                is_needed && application.name.shares[region] > 0 && state.size == 0 && !state.edited
+                // The signers of an emergency order have given the region up, and a cut-off leader cannot know that.
+                let is_abandoned = world.regions[region].loss_approved && round.has_emergency;
+                is_needed && !is_abandoned && application.name.shares[region] > 0 && state.size == 0 && !state.edited
             };
             let since = self.lacking[resource as usize].update((0..3).any(lacks), world.now);
             if since.is_some_and(|at| round.is_overdue(at, PAGED_WITHIN) && !round.is_paged(ORDERS, at)) {

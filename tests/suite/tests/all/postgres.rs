@@ -174,8 +174,7 @@ async fn a_move_ends_when_no_client_is_left_in_the_old_region() {
 
 #[tokio::test]
 async fn a_lost_region_s_database_moves_automatically_and_fails_back_with_one_writer_throughout() {
-    // With `demote`, the outage and the restarts count as flapping, and the failback waits for minutes.
-    let config = OrdersConfig { automatic: "full", fence: FenceMethod::ConnectionLimit, ..proxied() };
+    let config = OrdersConfig { automatic: "full", fence: FenceMethod::Demote, ..proxied() };
     let Some(orders) = start_with(&config).await else { return };
     orders.move_leader_to(PRIMARY).await.unwrap_or_else(|reason| panic!("{reason}"));
     orders.until_healthy().await.unwrap_or_else(|reason| panic!("{reason}"));
@@ -216,7 +215,7 @@ async fn fail_back(orders: &OrdersHarness, kept: RowIds) {
     orders.until_healthy().await.unwrap_or_else(|reason| panic!("{reason}"));
     assert_eq!(primary_writer.acknowledged(), left, "{PRIMARY} is back, and must stay closed");
     // The lease fenced only the proxy.
-    until_fenced_again(orders, FenceMethod::ConnectionLimit).await;
+    until_fenced_again(orders, FenceMethod::Demote).await;
 
     let entries = async || {
         let stored_service = orders.mesh().find_service(&service()).await.expect("it answers").expect("it is stored");

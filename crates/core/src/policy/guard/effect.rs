@@ -8,9 +8,8 @@ use crate::model::ids::RegionId;
 use crate::plan::shift::Shares;
 use crate::plan::{Action, Direction, PlanKind, Program, Step, StepRole};
 use crate::policy::migration::{self, BUILD, CLEANUP};
-use crate::policy::progress::fence::{before_grant, isolates_source, unfences_target_hook, was_fence_skipped};
-use crate::state::alert::{Alert, AlertKind};
-use crate::state::run::{ExecutionState, Run, RunCause, StepExecution};
+use crate::policy::progress::fence::{before_grant, isolates_source, was_fence_skipped};
+use crate::state::run::{ExecutionState, Run};
 use crate::state::{AuthorityState, Service};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -117,7 +116,7 @@ fn traffic(service: &Service, run: &Run, direction: Direction) -> Vec<StepEffect
             };
             let has_choice = match direction {
                 Direction::Forward => !has_fenced_source(run),
-                Direction::Undo => was_fence_skipped(run) || (is_target_open(run) && was_source_failing(service, run)),
+                Direction::Undo => was_fence_skipped(run),
             };
             // Without a single writer, any region may have the clients.
             let may_serve = |region: &&RegionId| **region == from || service.manifest.writer == WriterMode::Multi;
@@ -167,22 +166,6 @@ fn has_fenced_source(run: &Run) -> bool {
         |step: &&Step| (isolates_source(&run.plan, step) && stops_clients(step)) || step.action == Action::Grant;
     let mut works = run.plan.steps.iter().filter(is_fencing).filter_map(|step| run.steps.get(&step.id));
     works.any(|work| work.undo.is_some() || work.forward.state == ExecutionState::Done)
-}
-
-/// Whether the old region failed before the run began, so that the run's fence is not the cause.
-fn was_source_failing(service: &Service, run: &Run) -> bool {
-    let kinds = AlertKind::REGION_DOWN.iter().chain([&AlertKind::Outage]);
-    let was_open =
-        |alert: &Alert| alert.at <= run.started_at && alert.resolved_at.is_none_or(|end| end >= run.started_at);
-    matches!(run.cause, RunCause::Automatic { .. }) || kinds.filter_map(|kind| service.alerts.get(kind)).any(was_open)
-}
-
-/// Whether this run has made its target accept writes.
-fn is_target_open(run: &Run) -> bool {
-    let opens = |step: &&Step| step.action.transfers_writer() || unfences_target_hook(&run.plan, step);
-    let mut works = run.plan.steps.iter().filter(opens).filter_map(|step| run.steps.get(&step.id));
-    let is_done = |work: &StepExecution| work.state == ExecutionState::Done;
-    works.any(|work| is_done(&work.forward) && !work.undo.as_ref().is_some_and(is_done))
 }
 
 /// The mesh cannot see what a command does. So it assumes the worst for each standby that the command runs in or names.
