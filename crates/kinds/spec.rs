@@ -25,6 +25,7 @@ mod shared {
     pub(crate) mod settings;
     pub(crate) mod step;
     pub(crate) mod template;
+    pub mod terraform;
     pub mod writer;
 }
 
@@ -34,7 +35,7 @@ pub use shared::permissions::{Arn, IamStatement, Permissions};
 pub use shared::settings::{Percent, RegionRole, Risk, WriterMode};
 pub use shared::step::{CALL_LIFETIME, FencePurpose, SETTLE_TIME, StepDraft, StepProperties, StepSpec};
 pub use shared::template::{PlanScope, StepInfo, StepParams, TargetObject, Template, TemplateStep};
-pub use shared::{problems, writer};
+pub use shared::{problems, terraform, writer};
 
 pub mod api_gateway {
     mod spec;

@@ -12,6 +12,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::problems::{FENCE_NAME_MAX, Problems};
+use crate::terraform::{OPENS_FENCE, STOPS_SERVICE, Selector, TerraformResource, TerraformType};
 use crate::{
     Arn, IamStatement, Permissions, ResourceKind, ResourceStep, ServiceContext, StepDraft, StepProperties, StepSpec,
 };
@@ -231,6 +232,24 @@ impl ResourceKind for ApiGateway<'_> {
     }
 
     /// What the agents of a region need for its stages. These ARNs have no account.
+    fn terraform(&self) -> Vec<TerraformResource> {
+        const STAGE: TerraformType = TerraformType {
+            protected: &[
+                ("default_route_settings", OPENS_FENCE),
+                ("route_settings", OPENS_FENCE),
+                ("stage_variables", "lose the limits that a fence has saved"),
+            ],
+            ignore_changes: &["default_route_settings", "route_settings", "stage_variables"],
+            on_create: Some(OPENS_FENCE),
+            on_delete: Some(STOPS_SERVICE),
+            ..TerraformType::new("aws_apigatewayv2_stage")
+        };
+        let stages = self.stages.iter().map(|(region, ApiStage { api, stage, .. })| {
+            STAGE.select(Some(region), Selector::new("name", stage)).and(Selector::generated("api_id", api))
+        });
+        stages.collect()
+    }
+
     fn permissions(&self, region: &RegionId) -> Permissions {
         let arn = |resource: String| Arn { service: "apigateway", region: region.to_string(), resource };
         let changes = self.stages.get(region).into_iter().flat_map(|ApiStage { api, stage, .. }| {

@@ -19,6 +19,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::problems::{Problems, check_in_every_region, check_text};
 use crate::shared::template;
+use crate::terraform::{ADDS_WRITER, DELETES_WRITER, PROMOTES, Selector, TerraformResource, TerraformType};
 use crate::{
     Arn, IamStatement, Permissions, PlanScope, ResourceKind, ServiceContext, StepInfo, Template, TemplateStep,
     WriterMode,
@@ -172,6 +173,31 @@ impl ResourceKind for Aurora {
             "a global cluster accepts writes in one region, but `writer` specifies all regions",
             "set `writer: single`",
         );
+    }
+
+    fn terraform(&self) -> Vec<TerraformResource> {
+        const GLOBAL: TerraformType = TerraformType {
+            protected: &[("global_cluster_identifier", "make the next failover fail")],
+            on_delete: Some(PROMOTES),
+            ..TerraformType::new("aws_rds_global_cluster")
+        };
+        const CLUSTER: TerraformType = TerraformType {
+            name: "aws_rds_cluster",
+            protected: &[("global_cluster_identifier", PROMOTES), ("replication_source_identifier", PROMOTES)],
+            ignore_changes: &["global_cluster_identifier", "replication_source_identifier"],
+            on_create: Some(ADDS_WRITER),
+            replica_attribute: Some("global_cluster_identifier"),
+            on_delete: Some(DELETES_WRITER),
+        };
+        // Any instance of the active cluster can be its writer when the plan is applied.
+        const INSTANCE: TerraformType =
+            TerraformType { on_delete: Some(DELETES_WRITER), ..TerraformType::new("aws_rds_cluster_instance") };
+        let regional = self.clusters.iter().flat_map(|(region, name)| {
+            [&CLUSTER, &INSTANCE].map(|rules| rules.select(Some(region), Selector::new("cluster_identifier", name)))
+        });
+        regional
+            .chain([GLOBAL.select(None, Selector::new("global_cluster_identifier", &self.global_cluster))])
+            .collect()
     }
 
     fn permissions(&self, region: &RegionId) -> Permissions {

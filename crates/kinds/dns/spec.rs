@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use mesh_model::ids::{NameError, RegionId, ServiceId, StepId};
 
 use crate::problems::Problems;
+use crate::terraform::TerraformResource;
 use crate::{Permissions, ResourceKind, ResourceStep, ServiceContext, StepDraft, mesh_dns, rfc2136, route53};
 
 mod check;
@@ -66,6 +67,11 @@ pub trait DnsProvider {
     /// What the agents of every region need for the name. These ARNs have no account.
     fn permissions(&self, _: &TrafficRecord) -> Permissions {
         Permissions::default()
+    }
+
+    /// See [`ResourceKind::terraform`].
+    fn terraform(&self, _: &TrafficRecord) -> Vec<TerraformResource> {
+        Vec::new()
     }
 
     /// The IAM condition key that limits those changes, and its allowed values.
@@ -142,6 +148,10 @@ impl ResourceKind for TrafficRecord {
 
     fn check(&self, context: &ServiceContext<'_>, path: &str, problems: &mut Problems) {
         check::check(context, self, path, problems);
+    }
+
+    fn terraform(&self) -> Vec<TerraformResource> {
+        self.routing.provider().terraform(self)
     }
 
     fn permissions(&self, _: &RegionId) -> Permissions {

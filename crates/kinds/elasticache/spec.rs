@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::problems::{Problems, check_regions, check_text};
 use crate::shared::template;
+use crate::terraform::{ADDS_WRITER, DELETES_WRITER, PROMOTES, Selector, TerraformResource, TerraformType};
 use crate::{
     Arn, IamStatement, Permissions, PlanScope, ResourceKind, ServiceContext, StepInfo, Template, TemplateStep,
 };
@@ -102,6 +103,27 @@ impl ResourceKind for Elasticache {
         for (region, group) in &self.groups {
             check_text(group, &format!("{field_path}.{region}"), problems);
         }
+    }
+
+    fn terraform(&self) -> Vec<TerraformResource> {
+        const GLOBAL: TerraformType = TerraformType {
+            protected: &[("primary_replication_group_id", PROMOTES)],
+            ignore_changes: &["primary_replication_group_id"],
+            on_delete: Some(PROMOTES),
+            ..TerraformType::new("aws_elasticache_global_replication_group")
+        };
+        const GROUP: TerraformType = TerraformType {
+            on_create: Some(ADDS_WRITER),
+            replica_attribute: Some("global_replication_group_id"),
+            on_delete: Some(DELETES_WRITER),
+            ..TerraformType::new("aws_elasticache_replication_group")
+        };
+        let global = GLOBAL.select(None, Selector::generated("global_replication_group_id", &self.global_datastore));
+        let groups = self
+            .groups
+            .iter()
+            .map(|(region, name)| GROUP.select(Some(region), Selector::new("replication_group_id", name)));
+        groups.chain([global]).collect()
     }
 
     fn permissions(&self, region: &RegionId) -> Permissions {

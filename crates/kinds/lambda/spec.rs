@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::problems::{Problems, check_regions, check_text};
 use crate::shared::template;
+use crate::terraform::{OPENS_FENCE, STOPS_SERVICE, Selector, TerraformResource, TerraformType};
 use crate::{
     Arn, IamStatement, Permissions, PlanScope, ResourceKind, ServiceContext, StepInfo, Template, TemplateStep,
 };
@@ -136,6 +137,18 @@ impl ResourceKind for LambdaEventSource {
                 check_text(uuid, &field_path, problems);
             }
         }
+    }
+
+    fn terraform(&self) -> Vec<TerraformResource> {
+        const MAPPING: TerraformType = TerraformType {
+            protected: &[("enabled", OPENS_FENCE)],
+            ignore_changes: &["enabled"],
+            on_create: Some(OPENS_FENCE),
+            on_delete: Some(STOPS_SERVICE),
+            ..TerraformType::new("aws_lambda_event_source_mapping")
+        };
+        let mappings = self.identities().into_iter();
+        mappings.map(|(region, uuid)| MAPPING.select(Some(region), Selector::generated("uuid", &uuid))).collect()
     }
 
     fn permissions(&self, region: &RegionId) -> Permissions {

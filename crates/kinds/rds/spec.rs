@@ -7,11 +7,13 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::problems::{ITEMS_MAX, Problems, check_in_every_region, check_text};
+use crate::terraform::TerraformResource;
 use crate::writer::{DatabaseProperties, WriterResult};
 use crate::{Arn, IamStatement, Permissions, ResourceKind, ServiceContext};
 
 mod status;
 mod step;
+mod terraform;
 mod writer;
 
 pub use status::{BUSY_DURATION_TEXT, DbStatus};
@@ -118,6 +120,10 @@ impl ResourceKind for Rds {
             format!("{backup_retention_days} days"),
             "RDS keeps 1 to 35 days; failback needs at least 1",
         );
+    }
+
+    fn terraform(&self) -> Vec<TerraformResource> {
+        self.instances.iter().flat_map(|(region, instance)| terraform::resources(region, instance)).collect()
     }
 
     fn permissions(&self, region: &RegionId) -> Permissions {

@@ -5,11 +5,13 @@ use mesh_model::ids::{NameError, RegionId, ServiceId};
 
 use crate::dns::{DnsProvider, DnsSetup, DnsStep, RecordSet, RoutingMechanism, TrafficRecord};
 use crate::problems::Problems;
+use crate::terraform::TerraformResource;
 use crate::{Arn, IamStatement, Permissions, ResourceStep, ServiceContext};
 
 mod check;
 mod private_checks;
 mod setup;
+mod terraform;
 
 pub use private_checks::private_check_commands;
 pub use setup::{failover_sets, is_private, url};
@@ -64,6 +66,10 @@ impl DnsProvider for RecordRouting {
             "changing Route 53 records needs the Route 53 control plane in {control}{lost}: while it is down, the \
              traffic steps wait"
         ))
+    }
+
+    fn terraform(&self, name: &TrafficRecord) -> Vec<TerraformResource> {
+        vec![terraform::resource(name)]
     }
 
     fn permissions(&self, name: &TrafficRecord) -> Permissions {
@@ -139,6 +145,10 @@ impl DnsProvider for HealthCheckRouting {
 
     fn set_up(&self, context: &ServiceContext<'_>, active: &RegionId) -> Result<DnsSetup, NameError> {
         setup::set_up(context, active)
+    }
+
+    fn terraform(&self, name: &TrafficRecord) -> Vec<TerraformResource> {
+        vec![terraform::resource(name)]
     }
 
     fn permissions(&self, name: &TrafficRecord) -> Permissions {

@@ -6,6 +6,7 @@ use std::time::Duration;
 use mesh_model::ids::RegionId;
 
 use crate::problems::Problems;
+use crate::terraform::TerraformResource;
 use crate::writer::{DatabaseProperties, WriterResult};
 use crate::{IamStatement, Permissions, ServiceContext, TargetObject, TemplateStep};
 
@@ -76,6 +77,11 @@ pub trait ResourceKind {
     /// The permission to count its items for a safety rule. `None`: it has no items.
     fn count_permission(&self) -> Option<IamStatement> {
         None
+    }
+
+    /// The Terraform resources whose changes could undo a failover.
+    fn terraform(&self) -> Vec<TerraformResource> {
+        Vec::new()
     }
 
     /// Rules beyond the types of the keys. `path` is that of the resource, with this kind's key.

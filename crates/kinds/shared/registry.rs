@@ -105,6 +105,10 @@ macro_rules! kinds {
                 match self { $( Self::$Kind(resource) => resource.check(context, path, problems), )+ }
             }
 
+            pub fn terraform(&self) -> Vec<terraform::TerraformResource> {
+                match self { $( Self::$Kind(resource) => resource.terraform(), )+ }
+            }
+
             pub fn permissions(&self, region: &RegionId) -> Permissions {
                 match self { $( Self::$Kind(resource) => resource.permissions(region), )+ }
             }

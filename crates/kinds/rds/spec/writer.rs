@@ -158,7 +158,7 @@ fn reprotect_steps(context: &ServiceContext<'_>, former: &FormerInstance, days: 
     vec![preflight, back_up, rename, snapshot, create, await_lag, set_parameters]
 }
 
-fn retained_identifier(instance: &str, generation: Generation) -> String {
+pub(super) fn retained_identifier(instance: &str, generation: Generation) -> String {
     let suffix = format!("{RETAINED_SUFFIX}{generation}");
     let prefix_max = IDENTIFIER_MAX.saturating_sub(suffix.len());
     let prefix: String = instance.chars().take(prefix_max).collect();
