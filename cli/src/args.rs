@@ -292,9 +292,9 @@ pub enum ToolsCommand {
     /// and writing works, in the account of each environment. Uses your own AWS credentials. Exit code 0: no problem;
     /// 1: a problem; 2: no problem, but something could not be checked.
     Check(check::CheckArgs),
-    /// Run Terraform as a step of a runbook: refuses deletions, keeps the old state, and removes its own stale lock.
+    /// Keep Terraform from undoing a failover, or run it as a step of a runbook.
     ///
-    /// Needs no mesh. Can be killed at any moment: the same command resumes. Runs `terraform`, or the program that the
+    /// Reads manifests from the mesh or from files. Runs `terraform`, or the program that the
     /// variable TERRAFORM_PROGRAM names.
     #[command(subcommand)]
     Terraform(terraform::TerraformCommand),

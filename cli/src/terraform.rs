@@ -2,23 +2,27 @@
 
 use std::ffi::OsString;
 use std::fs::File;
-use std::io::BufReader;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
 use mesh_runtime::clock::unix_now;
 use mesh_view::text;
-use serde::Deserialize;
 use tokio::io::{AsyncReadExt as _, copy, sink};
 use tokio::process::{ChildStderr, Command};
 
 use crate::args::terraform::PlanArgs;
 use crate::failure::Failure;
 use lock::StateLock;
+use plan::{Action, Plan};
 use session::{Session, create_private_dir, private_file_options};
 
+pub mod blocks;
 mod lock;
+pub mod plan;
+pub mod rules;
 mod session;
+#[cfg(test)]
+mod tests;
 
 /// How long Terraform waits for someone else's lock.
 const LOCK_TIMEOUT: &str = "-lock-timeout=60s";
@@ -56,35 +60,19 @@ struct ProcessOutput {
     stderr: String,
 }
 
-/// A plan as `show -json` prints it.
-#[derive(Deserialize)]
-struct PlanJson {
-    #[serde(default)]
-    resource_changes: Vec<ResourceChange>,
-}
-
-#[derive(Deserialize)]
-struct ResourceChange {
-    address: String,
-    change: Change,
-}
-
-#[derive(Deserialize)]
-struct Change {
-    actions: Vec<String>,
-}
-
 impl Terraform {
-    /// Applies the configuration. `confirm` gets the number of changed resources. Returns `None` if nothing differs.
+    /// Applies the configuration. `confirm` gets the number of changed resources. `check` runs before it, and again
+    /// after it, since a service can move while a person decides. Returns `None` if nothing differs.
     pub async fn apply(
         &self,
         plan_args: &PlanArgs,
         allowed: AllowedChanges,
+        check: impl AsyncFn(&Plan) -> Result<(), Failure>,
         confirm: impl AsyncFnOnce(usize) -> Result<(), Failure>,
     ) -> Result<Option<ApplyResult>, Failure> {
         create_private_dir(&self.state_dir)?;
         let mut session = Session::acquire(&self.state_dir).await?;
-        let applied = self.apply_in_session(&mut session, plan_args, allowed, confirm).await;
+        let applied = self.apply_in_session(&mut session, plan_args, allowed, check, confirm).await;
         session.release().await;
         applied
     }
@@ -94,6 +82,7 @@ impl Terraform {
         session: &mut Session,
         plan_args: &PlanArgs,
         allowed: AllowedChanges,
+        check: impl AsyncFn(&Plan) -> Result<(), Failure>,
         confirm: impl AsyncFnOnce(usize) -> Result<(), Failure>,
     ) -> Result<Option<ApplyResult>, Failure> {
         self.initialize(session).await?;
@@ -108,20 +97,20 @@ impl Terraform {
             Some(EXIT_CHANGES) => {}
             _ => return Err(output.failure("plan")),
         }
-        let planned = self.read_plan(&file).await?.resource_changes;
-        let with_action = |action: &'static str| {
-            planned.iter().filter(move |resource| resource.change.actions.iter().any(|candidate| candidate == action))
-        };
-        let deleted: Vec<String> = with_action("delete").map(|resource| resource.address.clone()).collect();
+        let planned = self.read_plan(&file).await?;
+        check(&planned).await?;
+        let with_action = |action| planned.resources.iter().filter(move |resource| resource.has(action));
+        let deleted: Vec<String> = with_action(Action::Delete).map(|resource| resource.address.clone()).collect();
         if !deleted.is_empty() && !allowed.delete && !allowed.destroy {
             let sample = deleted.iter().take(LINES_MAX).cloned().collect();
             return Err(Failure::refused(format!("the plan deletes or replaces {} resources", deleted.len()))
                 .details(sample)
                 .hint("check the list, then allow it with --delete"));
         }
-        let resources = planned.len() - with_action("no-op").chain(with_action("read")).count();
+        let resources = planned.resources.len() - with_action(Action::NoOp).count();
         confirm(resources).await?;
         let state = self.back_up_state().await?;
+        check(&planned).await?;
         let mut apply = argv(&["apply", "-no-color", "-input=false", LOCK_TIMEOUT]);
         apply.push(file.clone().into());
         let output = self.run_locking(session, &apply).await?;
@@ -191,13 +180,13 @@ impl Terraform {
         Ok(None)
     }
 
-    async fn read_plan(&self, plan: &Path) -> Result<PlanJson, Failure> {
+    async fn read_plan(&self, plan: &Path) -> Result<Plan, Failure> {
         let path = self.state_dir.join("plan.json");
         let mut show = argv(&["show", "-json"]);
         show.push(plan.into());
         self.run(&show, redirect_to(&path)?).await?.require_success("show")?;
         let file = File::open(&path).map_err(|error| Failure::file(&path, "read", &error))?;
-        let planned = serde_json::from_reader(BufReader::new(file));
+        let planned = Plan::parse(file);
         let _ = std::fs::remove_file(&path);
         planned.map_err(|error| Failure::failed(format!("cannot read the output of `terraform show -json`: {error}")))
     }

@@ -1,4 +1,4 @@
-//! `tools terraform`: a configuration is compared and applied, without a mesh.
+//! `tools terraform`: a configuration is compared and applied, and its plans are checked against the services.
 
 use std::io::IsTerminal as _;
 
@@ -9,7 +9,10 @@ use crate::args::terraform::{TerraformCommand, WorkspaceArgs};
 use crate::exit::Exit;
 use crate::failure::{CommandResult, Failure};
 use crate::prompt::confirm;
+use crate::terraform::plan::Plan;
 use crate::terraform::{AllowedChanges, Terraform};
+
+mod protection;
 
 /// The variable that names the Terraform program. It is not an option, since a manifest chooses a step's arguments, and
 /// only the agent's configuration chooses its environment.
@@ -17,8 +20,16 @@ const PROGRAM_VARIABLE: &str = "TERRAFORM_PROGRAM";
 
 pub async fn terraform(context: &Context, command: TerraformCommand) -> CommandResult {
     match command {
-        TerraformCommand::Apply { location, plan_args, delete, destroy, yes } => {
+        TerraformCommand::Apply { location, plan_args, rules, delete, destroy, yes } => {
             let terraform = open_workspace(context, location)?;
+            let is_checked = protection::is_configured(context, &rules.source);
+            if !is_checked {
+                context.output.note("warning: without a profile or --file, the plan may undo a failover");
+            }
+            let check = async |plan: &Plan| match is_checked {
+                true => protection::require_safe(context, plan, &rules).await,
+                false => Ok(()),
+            };
             let confirm_changes = async |resources: usize| {
                 let question = format!("Type yes to change these resources ({resources}):");
                 let answer = tokio::task::spawn_blocking(move || confirm(&question, &["yes"], yes, "apply a plan"));
@@ -28,10 +39,16 @@ pub async fn terraform(context: &Context, command: TerraformCommand) -> CommandR
                     Ok(()) = tokio::signal::ctrl_c() => Err(unconfirmed()),
                 }
             };
-            let applied = terraform.apply(&plan_args, AllowedChanges { delete, destroy }, confirm_changes).await?;
+            let applied =
+                terraform.apply(&plan_args, AllowedChanges { delete, destroy }, check, confirm_changes).await?;
             let state = applied.as_ref().and_then(|applied| applied.state.as_ref());
             let resources = applied.as_ref().map_or(0, |applied| applied.resources);
-            let value = json!({ "changed": applied.is_some(), "resources": resources, "state_before": state });
+            let value = json!({
+                "changed": applied.is_some(),
+                "checked": is_checked,
+                "resources": resources,
+                "state_before": state,
+            });
             context.output.emit(&value, || match (&applied, state) {
                 (None, _) => "nothing differs from the configuration".to_owned(),
                 (Some(_), None) => format!("{resources} resources changed"),
@@ -49,6 +66,8 @@ pub async fn terraform(context: &Context, command: TerraformCommand) -> CommandR
             })?;
             Ok(if has_changes { Exit::Failed } else { Exit::Ok })
         }
+        TerraformCommand::CheckPlan { plan, rules } => protection::check_plan(context, &plan, &rules).await,
+        TerraformCommand::Blocks { plan, source } => protection::print_blocks(context, plan.as_deref(), &source).await,
         TerraformCommand::Output { location, name } => {
             open_workspace(context, location)?.output(&name, context.output.json).await?;
             Ok(Exit::Ok)

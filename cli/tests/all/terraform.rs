@@ -17,6 +17,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 const PROGRAM: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/terraform");
+const PLANS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/plans");
 
 struct Harness(TempDir);
 
@@ -43,7 +44,10 @@ impl Harness {
     fn command(&self, args: &[&str]) -> Command {
         let mut command = Command::new(env!("CARGO_BIN_EXE_meshctl"));
         command.args(["tools", "terraform", args[0], "--workspace", "west", "--json"]).args(&args[1..]);
-        command.env("TERRAFORM_PROGRAM", PROGRAM);
+        command
+            .env("TERRAFORM_PROGRAM", PROGRAM)
+            .env("XDG_CONFIG_HOME", self.path("config"))
+            .env_remove("MESH_PROFILE");
         command.arg("-C").arg(self.path("infra")).arg("--state").arg(self.path("notes")).stdin(Stdio::null());
         command
     }
@@ -123,4 +127,32 @@ fn a_lock_of_a_killed_apply_does_not_stop_the_next_one_and_that_of_somebody_else
     assert_eq!(harness.run(&["unlock", "of-ann", "--yes"]).0, 0);
     assert_eq!(harness.run(&["apply", "--yes"]).0, 0);
     assert_eq!(harness.state(), "network\ntable\n");
+}
+
+#[test]
+fn apply_refuses_a_plan_that_undoes_a_failover_unless_each_change_is_allowed() {
+    let harness = Harness::new("record\n");
+    std::fs::copy(format!("{PLANS}/ttl.json"), harness.path("infra/plan.json")).expect("it can be copied");
+    let manifest = format!("{PLANS}/orders.yaml");
+    let apply = |allowed| harness.run(&["apply", "--yes", "--delete", "-f", &manifest, "--allow", allowed]).0;
+    assert_eq!((apply("aws_route53_record.other"), harness.state().as_str()), (3, ""));
+    assert_eq!((apply("aws_route53_record.api"), harness.state().as_str()), (0, "record\n"));
+}
+
+#[test]
+fn plans_are_checked_and_blocks_are_printed_without_a_mesh() {
+    for (args, code, text) in [
+        ("check-plan ttl.json --active us-east-1", 0, "3 of 3"),
+        ("check-plan failover.json", 1, "aws_db_instance.primary"),
+        ("check-plan ttl.json --active eu-west-1", 2, "not a region"),
+        ("check-plan orders.yaml", 2, "not a plan"),
+        ("blocks", 0, "ignore_changes"),
+        ("blocks --plan renamed.json", 0, "removed {"),
+    ] {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_meshctl"));
+        command.current_dir(PLANS).args(["tools", "terraform"]).args(args.split(' ')).args(["-f", "orders.yaml"]);
+        let Output { status, stdout, stderr } = command.output().expect("meshctl runs");
+        let printed = String::from_utf8([stdout, stderr].concat()).expect("text");
+        assert!(status.code() == Some(code) && printed.contains(text), "{args}: {status}: {printed}");
+    }
 }
