@@ -39,6 +39,19 @@ tests/install.sh "$venv"
 source tests/servers.sh
 MESH_BINARIES="$target/debug" "$venv/bin/python" -m pytest -q -rs -p no:cacheprovider tests/deploy/test_{monitoring,page}.py
 
+echo "soak: OpenTofu and the AWS provider on moto"
+export MESH_OPENTOFU=${MESH_OPENTOFU:-$target/opentofu}
+if [ ! -e "$MESH_OPENTOFU" ] && command -v micromamba >/dev/null; then
+  echo "make soak installs opentofu and terraform-provider-aws from conda-forge into $MESH_OPENTOFU"
+  micromamba create -y -p "$MESH_OPENTOFU" -c conda-forge opentofu=1.11 terraform-provider-aws=6 >/dev/null ||
+    echo "OpenTofu cannot be installed"
+fi
+if [ -x "$MESH_OPENTOFU/bin/tofu" ]; then
+  MESH_BINARIES="$target/debug" "$venv/bin/python" -m pytest -q -p no:cacheprovider tests/moto/soak_terraform.py
+else
+  echo "SKIPPED: OpenTofu is not in $MESH_OPENTOFU; it is installed only if micromamba is on the PATH"
+fi
+
 echo "soak: deploy/ in checkov, and the units under a real systemd"
 tests/checkov.sh
 tests/systemd-boot.sh
