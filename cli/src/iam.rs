@@ -119,7 +119,7 @@ impl PolicyBuilder {
         for rule in &manifest.safety {
             let Predicate::ItemsEqual { resource: counted, .. } = &rule.rule else { continue };
             let resource = manifest.resource_specs().find(|(name, _)| name == counted);
-            if let Some(change) = resource.and_then(|(_, spec)| spec.count_permission()) {
+            if let Some(change) = resource.and_then(|(_, spec)| spec.item_count_permission()) {
                 self.allow_change(change, principal);
             }
         }
@@ -253,7 +253,7 @@ mod tests {
     #[test]
     fn a_replica_may_be_made_from_a_source_in_another_region() {
         let policy = example("us-west-2");
-        let standby = statement(&policy, "MakeAStandbyAgain").expect("it has a database").to_string();
+        let standby = statement(&policy, "CreateReplica").expect("it has a database").to_string();
         for group in ["og:*", "pg:*", "subgrp:*"] {
             assert!(standby.contains(&format!("arn:aws:rds:us-west-2:123456789012:{group}")), "{standby}");
         }

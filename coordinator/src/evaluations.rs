@@ -146,7 +146,7 @@ mod tests {
             regions: BTreeMap::new(),
             readings: Default::default(),
             rules: Vec::new(),
-            conclusion: Conclusion::NoAction { text: "well".to_owned() },
+            conclusion: Conclusion::NoAction { text: "healthy".to_owned() },
             next_evaluation_at: next_evaluation_at.map(at),
         }
     }

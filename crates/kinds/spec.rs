@@ -112,7 +112,7 @@ kinds! {
         AutoScaling(auto_scaling::AutoScaling, StepParams<auto_scaling::AutoScaling, auto_scaling::AutoScalingStep>),
         LambdaEventSource(lambda::LambdaEventSource, StepParams<lambda::LambdaEventSource, lambda::LambdaStep>),
     }
-    others {
+    steps_only {
         ApiGateway(api_gateway::ApiGateway<'_>, api_gateway::StageStep),
         Dns(dns::TrafficRecord, dns::DnsStep),
     }
@@ -123,7 +123,7 @@ pub type FieldMap = serde_json::Map<String, Value>;
 
 impl ResourceSpec {
     /// `None`: no such kind, or keys that do not fit it.
-    pub fn read(kind: &str, keys: &FieldMap) -> Option<Self> {
+    pub fn from_fields(kind: &str, keys: &FieldMap) -> Option<Self> {
         serde_json::from_value(serde_json::json!({ kind: keys })).ok()
     }
 
@@ -164,6 +164,6 @@ impl ResourceSpec {
     }
 }
 
-fn keys(value: &impl Serialize) -> FieldMap {
+fn to_fields(value: &impl Serialize) -> FieldMap {
     if let Ok(Value::Object(keys)) = serde_json::to_value(value) { keys } else { FieldMap::new() }
 }

@@ -158,7 +158,9 @@ impl WatchedService {
     /// A standby measures the lag of its own copy. Where every copy accepts writes, the active region measures the others'.
     fn lags(&self, local_region: &RegionId) -> Vec<(SignalKey, ProbeSpec)> {
         let mut lags = Vec::new();
-        for Resource { name, kind } in self.manifest.resources.iter().filter(|resource| resource.kind.lag().is_some()) {
+        for Resource { name, kind } in
+            self.manifest.resources.iter().filter(|resource| resource.kind.lag_source().is_some())
+        {
             let measures =
                 |region: &&RegionId| local_region == if kind.is_multi_writer() { &self.active } else { *region };
             for region in kind.regions().into_iter().filter(|region| **region != self.active).filter(measures) {

@@ -42,7 +42,7 @@ impl<'a> MatchedResources<'a> {
             let mut others = Vec::new();
             let mut owned = Vec::new();
             for discovered in in_primary {
-                let Some(resource) = ResourceSpec::read(kind, &discovered.keys) else { continue };
+                let Some(resource) = ResourceSpec::from_fields(kind, &discovered.keys) else { continue };
                 let names = resource.names().into_values().chain([discovered.name.clone()]);
                 let claims: Vec<Ownership> =
                     names.map(|name| ownership(scope.service, scope.explicit, &name, &BTreeMap::new())).collect();
@@ -88,13 +88,13 @@ impl<'a> MatchedResources<'a> {
         };
         for (discovered, resource) in owned {
             // A resource that all regions share is fully visible from each of them.
-            let other = if resource.shared().is_some() || resource.is_multi_writer() {
+            let other = if resource.global_name().is_some() || resource.is_multi_writer() {
                 Some(discovered)
             } else {
                 counterpart(&discovered.name)
             };
             let keys = other.map(|other| merge_keys(scope, kind, &discovered.keys, &other.keys)).unwrap_or_default();
-            match ResourceSpec::read(kind, &keys) {
+            match ResourceSpec::from_fields(kind, &keys) {
                 Some(resource) if resource.names().len() == 2 => {
                     self.entries.push(MatchedResource { name: &discovered.name, resource, keys });
                 }

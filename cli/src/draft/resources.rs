@@ -42,7 +42,7 @@ pub fn resources(scope: &DraftScope<'_>) -> ResourceSections {
         }
         for entry in declared.entries.iter().filter(|entry| entry.resource.key() == *kind) {
             let short_name = strip_service_prefix(scope.service, entry.name.rsplit('/').next().unwrap_or(entry.name));
-            let name = names.allocate(entry.resource.drafted_as().unwrap_or(short_name), kind);
+            let name = names.allocate(entry.resource.import_name().unwrap_or(short_name), kind);
             entries.push(declared::yaml(scope, &name, entry));
         }
     }

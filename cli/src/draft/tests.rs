@@ -81,7 +81,10 @@ fn discovered_resources(
     ];
     entries
         .map(|(name, spec)| {
-            (spec.key().to_owned(), ResourceListing::complete(vec![DiscoveredResource { name, keys: spec.write() }]))
+            (
+                spec.key().to_owned(),
+                ResourceListing::complete(vec![DiscoveredResource { name, keys: spec.to_fields() }]),
+            )
         })
         .into()
 }
@@ -598,7 +601,7 @@ fn an_aurora_global_database_is_one_entry_that_covers_its_instances() {
 
     let mut inventories = shop();
     let clusters = [(region(EAST), "shop-east".to_owned()), (region(WEST), "shop-west".to_owned())].into();
-    let keys = Aurora { global_cluster: "prod-global".to_owned(), clusters }.write();
+    let keys = Aurora { global_cluster: "prod-global".to_owned(), clusters }.to_fields();
     for (region_name, name) in [(EAST, "shop-east"), (WEST, "shop-west")] {
         let inventory = inventories.get_mut(&region(region_name)).expect("it is there");
         let instance = DiscoveredDatabase {
@@ -609,7 +612,7 @@ fn an_aurora_global_database_is_one_entry_that_covers_its_instances() {
         inventory.databases = ResourceListing::complete(vec![instance]);
         let global = DiscoveredResource { name: "prod-global".to_owned(), keys: keys.clone() };
         let groups = BTreeMap::from([(region(region_name), format!("shop-web-{region_name}"))]);
-        let group = AutoScaling { groups, min_capacity: 7, percent: Percent(100) }.write();
+        let group = AutoScaling { groups, min_capacity: 7, percent: Percent(100) }.to_fields();
         let group = DiscoveredResource { name: format!("shop-web-{region_name}"), keys: group };
         let entries = [("aurora", global), ("auto-scaling", group)];
         inventory.resources =

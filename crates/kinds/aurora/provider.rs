@@ -167,7 +167,7 @@ async fn fence_state(aws: &Aws, params: &StepParams<Aurora, AuroraStep>) -> Resu
 fn to_resource(global: GlobalCluster) -> DiscoveredResource {
     let clusters: BTreeMap<RegionId, String> =
         global.members.into_iter().map(|member| (member.id.region, member.id.name)).collect();
-    let keys = Aurora { global_cluster: global.name.clone(), clusters }.write();
+    let keys = Aurora { global_cluster: global.name.clone(), clusters }.to_fields();
     DiscoveredResource { name: global.name, keys }
 }
 

@@ -25,7 +25,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 /// `ResourceContention`: "You already have a pending update to an Auto Scaling resource".
-const CODES: ErrorCodes =
+const ERROR_CODES: ErrorCodes =
     ErrorCodes { transient: &["ScalingActivityInProgress", "ResourceContention"], ..ErrorCodes::NONE };
 const BALANCER_CODES: ErrorCodes = ErrorCodes { not_found: &["TargetGroupNotFound"], ..ErrorCodes::NONE };
 
@@ -173,7 +173,7 @@ impl ResourceProvider for AutoScalingProvider {
         };
         let call = Client::new(&self.aws.config(&params.to)).update_auto_scaling_group().auto_scaling_group_name(name);
         let result = call.desired_capacity(signed(to.desired)).max_size(signed(to.max)).send().await;
-        call_result(&CODES, "autoscaling:UpdateAutoScalingGroup", result)
+        call_result(&ERROR_CODES, "autoscaling:UpdateAutoScalingGroup", result)
     }
 
     async fn diagnose(&self, context: &DiagnosticContext<'_>, request: &DiagnoseParams) -> Vec<Diagnostic> {
@@ -190,7 +190,7 @@ async fn discover_resources(aws: &Aws) -> Result<Listing<DiscoveredResource>, Re
     let to_resource = |group: Group| {
         let groups = BTreeMap::from([(aws.region.clone(), group.auto_scaling_group_name.clone())]);
         let min_capacity = group.desired_capacity.max(1);
-        let mut keys = AutoScaling { groups, min_capacity, percent: Percent(100) }.write();
+        let mut keys = AutoScaling { groups, min_capacity, percent: Percent(100) }.to_fields();
         keys.remove("percent");
         DiscoveredResource { name: group.auto_scaling_group_name, keys }
     };
@@ -211,7 +211,7 @@ async fn groups(aws: &Aws, region: &RegionId, name: Option<&str>, max: usize) ->
     };
     let listing = Listing::read(max, |token| async move {
         let result = call.clone().set_next_token(token).send().await;
-        let output = result.map_err(|error| ReadError::from_sdk(&CODES, DESCRIBE, &error))?;
+        let output = result.map_err(|error| ReadError::from_sdk(&ERROR_CODES, DESCRIBE, &error))?;
         Ok((output.auto_scaling_groups, output.next_token))
     });
     listing.await?.try_map(Group::from_sdk)

@@ -97,7 +97,7 @@ async fn discover_resources(aws: &Aws) -> Result<Listing<DiscoveredResource>, Re
             let regions = description.replicas.into_keys().filter_map(|region| RegionId::new(region).ok());
             let keys =
                 DynamodbGlobalTable { table: name.clone(), regions: regions.chain([aws.region.clone()]).collect() }
-                    .write();
+                    .to_fields();
             DiscoveredResource { name, keys }
         });
     Ok(Listing { items: resources.collect(), truncated })

@@ -81,7 +81,7 @@ impl ResourceKind for DynamodbGlobalTable {
         self.regions.contains(region).then(|| TargetObject { system: "dynamodb", name: self.table.clone() })
     }
 
-    fn count_permission(&self) -> Option<IamStatement> {
+    fn item_count_permission(&self) -> Option<IamStatement> {
         let table = Arn { service: "dynamodb", region: "*".to_owned(), resource: format!("table/{}", self.table) };
         Some(IamStatement { name: "CountItemsForSafetyRules", actions: &["dynamodb:Scan"], resources: vec![table] })
     }

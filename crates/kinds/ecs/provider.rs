@@ -117,7 +117,7 @@ async fn discover_resources(aws: &Aws) -> Result<Listing<DiscoveredResource>, Re
     let Listing { items, truncated } = discover::services(&aws.config).await?;
     let to_resource = |spec: EcsService| DiscoveredResource {
         name: format!("{}/{}", spec.cluster, spec.service),
-        keys: Ecs { services: [(aws.region.clone(), spec)].into() }.write(),
+        keys: Ecs { services: [(aws.region.clone(), spec)].into() }.to_fields(),
     };
     Ok(Listing { items: items.into_iter().map(to_resource).collect(), truncated })
 }

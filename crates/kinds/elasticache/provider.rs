@@ -20,7 +20,7 @@ use mesh_providers::diagnostics::{DiagnosticContext, Discovery, preflight};
 use mesh_providers::kind::{ProviderContext, ResourceProvider, blocked, pending, ready, satisfied};
 use serde_json::json;
 
-const CODES: ErrorCodes = ErrorCodes {
+const ERROR_CODES: ErrorCodes = ErrorCodes {
     not_found: &["GlobalReplicationGroupNotFoundFault"],
     transient: &["InvalidGlobalReplicationGroupState", "InvalidGlobalReplicationGroupStateFault"],
     ..ErrorCodes::NONE
@@ -111,7 +111,7 @@ impl ResourceProvider for ElasticacheProvider {
             .global_replication_group_id(&params.resource.global_datastore)
             .primary_region(region.as_str())
             .primary_replication_group_id(group);
-        call_result(&CODES, "elasticache:FailoverGlobalReplicationGroup", call.send().await)
+        call_result(&ERROR_CODES, "elasticache:FailoverGlobalReplicationGroup", call.send().await)
     }
 
     async fn diagnose(&self, context: &DiagnosticContext<'_>, request: &DiagnoseParams) -> Vec<Diagnostic> {
@@ -138,7 +138,7 @@ async fn datastores(aws: &Aws, id: Option<&String>) -> Result<Listing<Datastore>
     let listing = Listing::read(RESOURCES_MAX, |marker| async move {
         let call = client.describe_global_replication_groups().set_global_replication_group_id(id.cloned());
         let result = call.show_member_info(true).set_marker(marker).send().await;
-        let output = result.map_err(|error| ReadError::from_sdk(&CODES, DESCRIBE, &error))?;
+        let output = result.map_err(|error| ReadError::from_sdk(&ERROR_CODES, DESCRIBE, &error))?;
         Ok((output.global_replication_groups, output.marker))
     });
     listing.await?.try_map(Datastore::from_sdk)
@@ -149,7 +149,7 @@ fn to_resource(current: Datastore) -> DiscoveredResource {
         |member: Member| Some((RegionId::new(member.replication_group_region).ok()?, member.replication_group_id));
     let groups: BTreeMap<RegionId, String> = current.members.into_iter().filter_map(group).collect();
     let name = current.global_replication_group_id;
-    let keys = Elasticache { global_datastore: name.clone(), groups }.write();
+    let keys = Elasticache { global_datastore: name.clone(), groups }.to_fields();
     DiscoveredResource { name, keys }
 }
 

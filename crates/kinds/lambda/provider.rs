@@ -19,7 +19,7 @@ use mesh_providers::diagnostics::{DiagnosticContext, Discovery, preflight};
 use mesh_providers::kind::{ProviderContext, ResourceProvider, blocked, pending, ready, satisfied};
 use serde_json::json;
 
-const CODES: ErrorCodes =
+const ERROR_CODES: ErrorCodes =
     ErrorCodes { transient: &["ResourceConflictException", "ResourceInUseException"], ..ErrorCodes::NONE };
 
 #[derive(Clone, Debug)]
@@ -66,7 +66,9 @@ impl ResourceProvider for LambdaProvider {
         let calls = uuids(&self.aws, params)
             .map(|uuid| lambda.update_event_source_mapping().uuid(uuid).enabled(desired).send());
         let results = join_all(calls).await.into_iter();
-        combine_results(results.map(|result| call_result(&CODES, "lambda:UpdateEventSourceMapping", result)).collect())
+        combine_results(
+            results.map(|result| call_result(&ERROR_CODES, "lambda:UpdateEventSourceMapping", result)).collect(),
+        )
     }
 
     async fn diagnose(&self, context: &DiagnosticContext<'_>, request: &DiagnoseParams) -> Vec<Diagnostic> {
@@ -84,7 +86,7 @@ async fn discover_resources(aws: &Aws) -> Result<Listing<DiscoveredResource>, Re
     let lambda = &Client::new(&aws.config);
     let listing = Listing::read(RESOURCES_MAX, |marker| async move {
         let result = lambda.list_event_source_mappings().set_marker(marker).send().await;
-        let output = result.map_err(|error| ReadError::from_sdk(&CODES, operation, &error))?;
+        let output = result.map_err(|error| ReadError::from_sdk(&ERROR_CODES, operation, &error))?;
         Ok((output.event_source_mappings, output.next_marker))
     })
     .await?;
@@ -95,7 +97,7 @@ async fn discover_resources(aws: &Aws) -> Result<Listing<DiscoveredResource>, Re
     }
     let to_resource = |(name, uuids)| {
         let mappings = BTreeMap::from([(aws.region.clone(), uuids)]);
-        DiscoveredResource { name, keys: LambdaEventSource { mappings }.write() }
+        DiscoveredResource { name, keys: LambdaEventSource { mappings }.to_fields() }
     };
     Ok(Listing { items: functions.into_iter().map(to_resource).collect(), truncated: listing.truncated })
 }
@@ -103,7 +105,7 @@ async fn discover_resources(aws: &Aws) -> Result<Listing<DiscoveredResource>, Re
 async fn mapping(lambda: &Client, uuid: &str) -> Result<Mapping, ReadError> {
     let operation = "lambda:GetEventSourceMapping";
     let result = lambda.get_event_source_mapping().uuid(uuid).send().await;
-    let output = result.map_err(|error| ReadError::from_sdk(&CODES, operation, &error))?;
+    let output = result.map_err(|error| ReadError::from_sdk(&ERROR_CODES, operation, &error))?;
     Ok(Mapping { uuid: uuid.to_owned(), state: required(output.state, operation, "State")? })
 }
 

@@ -110,7 +110,7 @@ impl ResourceKind for LambdaEventSource {
         self.mappings.iter().map(|(region, uuids)| (region, joined(uuids))).collect()
     }
 
-    fn identities(&self) -> Vec<(&RegionId, String)> {
+    fn unique_ids(&self) -> Vec<(&RegionId, String)> {
         self.mappings
             .iter()
             .flat_map(|(region, uuids)| uuids.iter().map(move |uuid| (region, uuid.to_ascii_lowercase())))
@@ -147,7 +147,7 @@ impl ResourceKind for LambdaEventSource {
             on_delete: Some(STOPS_SERVICE),
             ..TerraformType::new("aws_lambda_event_source_mapping")
         };
-        let mappings = self.identities().into_iter();
+        let mappings = self.unique_ids().into_iter();
         mappings.map(|(region, uuid)| MAPPING.select(Some(region), Selector::generated("uuid", &uuid))).collect()
     }
 

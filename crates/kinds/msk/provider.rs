@@ -79,7 +79,7 @@ impl ResourceProvider for MskProvider {
 async fn discover_resources(aws: &Aws) -> Result<Listing<DiscoveredResource>, ReadError> {
     let Listing { items, truncated } = KafkaClient::new(&aws.config).names().await?;
     let to_resource = |name: String| DiscoveredResource {
-        keys: Msk { clusters: [(aws.region.clone(), name.clone())].into() }.write(),
+        keys: Msk { clusters: [(aws.region.clone(), name.clone())].into() }.to_fields(),
         name,
     };
     Ok(Listing { items: items.into_iter().map(to_resource).collect(), truncated })

@@ -149,7 +149,7 @@ impl ResourceKind for Postgresql {
     }
 
     /// A server is fenced as a whole, whichever database the manifest connects to.
-    fn identities(&self) -> Vec<(&RegionId, String)> {
+    fn unique_ids(&self) -> Vec<(&RegionId, String)> {
         let host = |instance: &PostgresInstance| instance.host.trim_end_matches('.').to_ascii_lowercase();
         let servers = self
             .instances

@@ -155,13 +155,13 @@ impl Rds {
                 resources: vec![database(region, local)],
             },
             IamStatement {
-                name: "KeepWhatAClosedDatabaseHas",
+                name: "SnapshotFormerPrimary",
                 // With `CopyTagsToSnapshot`, RDS tags the snapshot in the caller's name.
                 actions: &["rds:AddTagsToResource", "rds:CreateDBSnapshot"],
                 resources: vec![database(region, local), snapshot],
             },
             IamStatement {
-                name: "MakeAStandbyAgain",
+                name: "CreateReplica",
                 actions: &["rds:AddTagsToResource", "rds:CreateDBInstanceReadReplica"],
                 resources: vec![
                     database(region, local),
@@ -178,7 +178,7 @@ impl Rds {
                 resources: sources.map(|(other, instance)| database(other, instance)).collect(),
             },
             IamStatement {
-                name: "GiveTheStandbyItsParameters",
+                name: "SetReplicaParameterGroup",
                 actions: &["rds:ModifyDBInstance"],
                 resources: vec![arn(region, "pg:*")],
             },

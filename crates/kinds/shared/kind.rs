@@ -45,7 +45,7 @@ pub trait ResourceKind {
     }
 
     /// The normalized name of each part. Two services may not move the same part.
-    fn identities(&self) -> Vec<(&RegionId, String)> {
+    fn unique_ids(&self) -> Vec<(&RegionId, String)> {
         self.names().into_iter().map(|(region, name)| (region, name.to_ascii_lowercase())).collect()
     }
 
@@ -75,7 +75,7 @@ pub trait ResourceKind {
     }
 
     /// The permission to count its items for a safety rule. `None`: it has no items.
-    fn count_permission(&self) -> Option<IamStatement> {
+    fn item_count_permission(&self) -> Option<IamStatement> {
         None
     }
 

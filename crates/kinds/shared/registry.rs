@@ -3,7 +3,7 @@
 macro_rules! kinds {
     (
         resources { $( $Kind:ident($Spec:ty, $Step:ty), )+ }
-        others { $( $Other:ident($OtherSpec:ty, $OtherStep:ty), )+ }
+        steps_only { $( $Other:ident($OtherSpec:ty, $OtherStep:ty), )+ }
     ) => {
         kinds!(@steps $( $Kind($Spec, $Step), )+ $( $Other($OtherSpec, $OtherStep), )+);
 
@@ -31,8 +31,8 @@ macro_rules! kinds {
                 if let ResourceSpec::$Kind(resource) = resource { Some(resource) } else { None }
             }
 
-            pub fn write(&self) -> FieldMap {
-                keys(self)
+            pub fn to_fields(&self) -> FieldMap {
+                to_fields(self)
             }
         } )+
 
@@ -41,7 +41,7 @@ macro_rules! kinds {
                 match self { $( Self::$Kind(_) => <$Spec>::KEY, )+ }
             }
 
-            pub const fn lag(&self) -> Option<&'static str> {
+            pub const fn lag_source(&self) -> Option<&'static str> {
                 match self { $( Self::$Kind(_) => <$Spec>::LAG_SOURCE, )+ }
             }
 
@@ -53,7 +53,7 @@ macro_rules! kinds {
                 match self { $( Self::$Kind(_) => <$Spec>::NOUN, )+ }
             }
 
-            pub const fn drafted_as(&self) -> Option<&'static str> {
+            pub const fn import_name(&self) -> Option<&'static str> {
                 match self { $( Self::$Kind(_) => <$Spec>::IMPORT_NAME, )+ }
             }
 
@@ -69,20 +69,20 @@ macro_rules! kinds {
                 match self { $( Self::$Kind(_) => <$Spec>::DATABASE, )+ }
             }
 
-            pub fn write(&self) -> FieldMap {
-                match self { $( Self::$Kind(resource) => resource.write(), )+ }
+            pub fn to_fields(&self) -> FieldMap {
+                match self { $( Self::$Kind(resource) => resource.to_fields(), )+ }
             }
 
             pub fn names(&self) -> BTreeMap<&RegionId, String> {
                 match self { $( Self::$Kind(resource) => resource.names(), )+ }
             }
 
-            pub fn shared(&self) -> Option<&str> {
+            pub fn global_name(&self) -> Option<&str> {
                 match self { $( Self::$Kind(resource) => resource.global_name(), )+ }
             }
 
-            pub fn identities(&self) -> Vec<(&RegionId, String)> {
-                match self { $( Self::$Kind(resource) => resource.identities(), )+ }
+            pub fn unique_ids(&self) -> Vec<(&RegionId, String)> {
+                match self { $( Self::$Kind(resource) => resource.unique_ids(), )+ }
             }
 
             pub fn templates(&self, from: &RegionId, to: &RegionId) -> Vec<Box<dyn TemplateStep>> {
@@ -97,8 +97,8 @@ macro_rules! kinds {
                 match self { $( Self::$Kind(resource) => resource.warning(to), )+ }
             }
 
-            pub fn count_permission(&self) -> Option<IamStatement> {
-                match self { $( Self::$Kind(resource) => resource.count_permission(), )+ }
+            pub fn item_count_permission(&self) -> Option<IamStatement> {
+                match self { $( Self::$Kind(resource) => resource.item_count_permission(), )+ }
             }
 
             pub fn check(&self, context: &ServiceContext<'_>, path: &str, problems: &mut Problems) {
@@ -124,15 +124,15 @@ macro_rules! kinds {
 
         impl ResourceStep {
             /// `None`: no such kind, or parameters that do not fit it.
-            pub fn read(kind: &str, parameters: FieldMap) -> Option<Self> {
+            pub fn from_fields(kind: &str, parameters: FieldMap) -> Option<Self> {
                 $( if kind == <$Spec>::KEY {
                     return serde_json::from_value(parameters.into()).ok().map(Self::$Kind);
                 } )+
                 None
             }
 
-            pub fn write(&self) -> FieldMap {
-                keys(self)
+            pub fn to_fields(&self) -> FieldMap {
+                to_fields(self)
             }
 
             pub const fn kind(&self) -> &'static str {

@@ -148,23 +148,27 @@ fn a_code_means_not_applied_only_for_the_service_that_declares_it() {
     let classify =
         |codes, code, message, status| kind(&service_failure(codes, Some(code), Some(message), status, String::new()));
     for (own_codes, code, message, status) in [
-        (&route53::provider::client::CODES, "PriorRequestNotComplete", "", 400),
-        (&route53::provider::client::CODES, "InvalidChangeBatch", stale, 400),
-        (&rds::provider::client::CODES, "InvalidDBInstanceState", "", 400),
-        (&rds::provider::client::CODES, "InvalidGlobalClusterStateFault", "", 400),
-        (&eks::provider::client::CODES, "ResourceInUseException", "", 409),
-        (&api_gateway::provider::client::CODES, "ConflictException", "", 409),
+        (&route53::provider::client::ERROR_CODES, "PriorRequestNotComplete", "", 400),
+        (&route53::provider::client::ERROR_CODES, "InvalidChangeBatch", stale, 400),
+        (&rds::provider::client::ERROR_CODES, "InvalidDBInstanceState", "", 400),
+        (&rds::provider::client::ERROR_CODES, "InvalidGlobalClusterStateFault", "", 400),
+        (&eks::provider::client::ERROR_CODES, "ResourceInUseException", "", 409),
+        (&api_gateway::provider::client::ERROR_CODES, "ConflictException", "", 409),
     ] {
         assert_eq!(classify(own_codes, code, message, status), "not-applied", "{code}");
         assert_eq!(
-            classify(&ecs::provider::client::CODES, code, message, status),
+            classify(&ecs::provider::client::ERROR_CODES, code, message, status),
             "rejected",
             "{code} of another service"
         );
-        assert_eq!(classify(&ecs::provider::client::CODES, code, message, 500), "unknown", "{code} of another service");
+        assert_eq!(
+            classify(&ecs::provider::client::ERROR_CODES, code, message, 500),
+            "unknown",
+            "{code} of another service"
+        );
     }
     assert_eq!(
-        classify(&route53::provider::client::CODES, "InvalidChangeBatch", "FATAL problem: DomainLabelEmpty", 400),
+        classify(&route53::provider::client::ERROR_CODES, "InvalidChangeBatch", "FATAL problem: DomainLabelEmpty", 400),
         "rejected"
     );
 }

@@ -15,7 +15,7 @@ use crate::cloud::Server;
 use crate::config::offset_intent_seqs;
 use crate::consensus::BOOTSTRAP_TERM;
 use crate::event::{Entry, Log, ProbeResult};
-use crate::nemesis::CriticalPoint;
+use crate::nemesis::Failpoint;
 use crate::plant::inject::inject_at_bootstrap;
 use crate::world::World;
 
@@ -219,7 +219,7 @@ impl World {
                 if let Some(run) = run {
                     self.record_run_start(&run);
                     self.record_missing_writes(&run);
-                    self.inject_at(CriticalPoint::Started, &run);
+                    self.inject_at(Failpoint::Started, &run);
                 }
             }
             Command::Acknowledge { service, .. } => self.checker.flaps.record_acknowledgement(service, at),
@@ -227,7 +227,7 @@ impl World {
                 self.check_intents(run, step);
                 self.partition_databases(run, step, *direction);
                 if let Some(agent) = self.names.agent(agent) {
-                    self.inject_at(CriticalPoint::IntentOpened { agent }, run);
+                    self.inject_at(Failpoint::IntentOpened { agent }, run);
                 }
             }
             Command::DenyIdentity { principal, .. } => {
@@ -237,7 +237,7 @@ impl World {
                 self.record_coverage("an agent was retired");
                 self.checker.denied.entry(agent.to_string()).or_insert(self.now);
             }
-            Command::Grant { run, .. } => self.inject_at(CriticalPoint::Granted, run),
+            Command::Grant { run, .. } => self.inject_at(Failpoint::Granted, run),
             Command::Revoke { run } => {
                 self.check_preflight_complete(run);
                 self.crash_lease_peers();

@@ -60,7 +60,7 @@ impl NemesisEvent {
 
 /// Who is at work at a critical point.
 #[derive(Clone, Copy, Debug)]
-pub enum CriticalPoint {
+pub enum Failpoint {
     Started,
     IntentOpened { agent: usize },
     Granted,
@@ -392,7 +392,7 @@ impl World {
     }
 
     /// A critical point: some of them are met by a fault.
-    pub fn inject_at(&mut self, point: CriticalPoint, run: &RunId) {
+    pub fn inject_at(&mut self, point: Failpoint, run: &RunId) {
         if self.config.features.targeted_fault_rate == 0
             || self.now + 60 * SECOND > self.heals_at
             || !self.rng.per_mille(self.config.features.targeted_fault_rate)
@@ -404,8 +404,8 @@ impl World {
         }
         let leader = self.leader().unwrap_or_default();
         let agent = match point {
-            CriticalPoint::IntentOpened { agent } | CriticalPoint::Called { agent } => agent,
-            CriticalPoint::Started | CriticalPoint::Granted => self.rng.index(self.agents.len()),
+            Failpoint::IntentOpened { agent } | Failpoint::Called { agent } => agent,
+            Failpoint::Started | Failpoint::Granted => self.rng.index(self.agents.len()),
         };
         let (regions, region) = (self.config.regions, agent / AGENTS_PER_REGION);
         let (node, process) = (Process::Node(leader), Process::Agent(agent));

@@ -13,7 +13,7 @@ use crate::v1::{self, key_value::Value};
 
 impl From<&Resource> for v1::Resource {
     fn from(Resource { name, kind }: &Resource) -> Self {
-        Self { name: name.clone(), kind: kind.key().to_owned(), keys: encode_keys(&kind.write()) }
+        Self { name: name.clone(), kind: kind.key().to_owned(), keys: encode_keys(&kind.to_fields()) }
     }
 }
 
@@ -23,14 +23,14 @@ impl TryFrom<v1::Resource> for Resource {
     fn try_from(wire: v1::Resource) -> Result<Self, DecodeError> {
         const F: Fields = Fields("Resource");
         let v1::Resource { name, kind, keys } = wire;
-        let kind = decode_exactly(F, &keys, |keys| ResourceSpec::read(&kind, &keys), ResourceSpec::write)?;
+        let kind = decode_exactly(F, &keys, |keys| ResourceSpec::from_fields(&kind, &keys), ResourceSpec::to_fields)?;
         Ok(Self { name: F.text("name", name)?, kind })
     }
 }
 
 impl From<&ResourceStep> for v1::ResourceStep {
     fn from(step: &ResourceStep) -> Self {
-        Self { kind: step.kind().to_owned(), keys: encode_keys(&step.write()) }
+        Self { kind: step.kind().to_owned(), keys: encode_keys(&step.to_fields()) }
     }
 }
 
@@ -39,7 +39,7 @@ impl TryFrom<v1::ResourceStep> for ResourceStep {
 
     fn try_from(wire: v1::ResourceStep) -> Result<Self, DecodeError> {
         let v1::ResourceStep { kind, keys } = wire;
-        decode_exactly(Fields("ResourceStep"), &keys, |keys| Self::read(&kind, keys), Self::write)
+        decode_exactly(Fields("ResourceStep"), &keys, |keys| Self::from_fields(&kind, keys), Self::to_fields)
     }
 }
 

@@ -44,7 +44,7 @@ fn keys(kind: &str) -> FieldMap {
 }
 
 fn declared() -> impl Iterator<Item = ResourceSpec> {
-    KEYS.iter().map(|kind| ResourceSpec::read(kind, &keys(kind)).expect("its keys fit it"))
+    KEYS.iter().map(|kind| ResourceSpec::from_fields(kind, &keys(kind)).expect("its keys fit it"))
 }
 
 pub fn resources() -> Vec<Resource> {

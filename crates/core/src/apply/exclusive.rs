@@ -31,8 +31,8 @@ fn exclusive_resources(manifest: &Manifest) -> BTreeSet<String> {
     }
     for (_, spec) in manifest.resource_specs().filter(|(_, spec)| spec.is_exclusive()) {
         let noun = spec.noun();
-        all.extend(spec.shared().map(|name| format!("{noun} {}", name.to_ascii_lowercase())));
-        all.extend(spec.identities().into_iter().map(|(region, name)| format!("{noun} {name} in {region}")));
+        all.extend(spec.global_name().map(|name| format!("{noun} {}", name.to_ascii_lowercase())));
+        all.extend(spec.unique_ids().into_iter().map(|(region, name)| format!("{noun} {name} in {region}")));
     }
     all
 }

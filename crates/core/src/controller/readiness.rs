@@ -143,7 +143,7 @@ fn check_lag(
         return (lagging, unmeasured);
     }
     let objective = service.manifest.objectives.rpo;
-    for resource in service.manifest.resources.iter().filter(|resource| resource.kind.lag().is_some()) {
+    for resource in service.manifest.resources.iter().filter(|resource| resource.kind.lag_source().is_some()) {
         // Where every copy accepts writes, no datapoint means that nothing was written.
         let must_be_known = resource.kind.is_promoted() && service.manifest.writer == WriterMode::Single;
         let name = &resource.name;

@@ -94,7 +94,7 @@ pub fn samples(service: &Service, evidence: &Evidence, onset: Onset) -> Vec<LagS
 /// The name of the signal that shows how far a resource's copy is behind.
 fn signal_of(manifest: &Manifest, resource: &str) -> String {
     let kind = manifest.resources.iter().find(|existing| existing.name == resource).map(|existing| &existing.kind);
-    let signal = kind.and_then(ResourceSpec::lag).unwrap_or("lag");
+    let signal = kind.and_then(ResourceSpec::lag_source).unwrap_or("lag");
     format!("{signal} of {resource}")
 }
 

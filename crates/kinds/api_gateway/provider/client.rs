@@ -12,7 +12,7 @@ use mesh_providers::aws::reply::{call_result, required};
 use serde::{Deserialize, Serialize};
 
 /// Another change of the same API is under way.
-pub(crate) const CODES: ErrorCodes = ErrorCodes { transient: &["ConflictException"], ..ErrorCodes::NONE };
+pub(crate) const ERROR_CODES: ErrorCodes = ErrorCodes { transient: &["ConflictException"], ..ErrorCodes::NONE };
 
 #[derive(Clone, Debug)]
 pub(crate) struct ApiGatewayClient(Client);
@@ -57,8 +57,8 @@ impl ApiGatewayClient {
         let get_api = self.0.get_api().api_id(api).send();
         let get_stage = self.0.get_stage().api_id(api).stage_name(stage).send();
         let (api, stage) = tokio::try_join!(
-            get_api.map_err(|error| ReadError::from_sdk(&CODES, "apigatewayv2:GetApi", &error)),
-            get_stage.map_err(|error| ReadError::from_sdk(&CODES, "apigatewayv2:GetStage", &error)),
+            get_api.map_err(|error| ReadError::from_sdk(&ERROR_CODES, "apigatewayv2:GetApi", &error)),
+            get_stage.map_err(|error| ReadError::from_sdk(&ERROR_CODES, "apigatewayv2:GetStage", &error)),
         )?;
         let routes = stage.route_settings.into_iter().flatten();
         Ok(Stage {
@@ -78,7 +78,7 @@ impl ApiGatewayClient {
         if let Some((name, value)) = &change.variable {
             call = call.stage_variables(name, value);
         }
-        call_result(&CODES, "apigatewayv2:UpdateStage", call.send().await)
+        call_result(&ERROR_CODES, "apigatewayv2:UpdateStage", call.send().await)
     }
 }
 

@@ -5,7 +5,7 @@ use mesh_core::model::resource_id::ResourceId;
 use mesh_core::plan::job::CallResult;
 use mesh_providers::aws::error::{ReadError, call_failure};
 
-use crate::rds::provider::client::{CODES, RdsClient, accepted};
+use crate::rds::provider::client::{ERROR_CODES, RdsClient, accepted};
 
 /// Maximum number of pages of 100 global clusters or snapshots. No account seen so far fills one page.
 const PAGES_MAX: usize = 8;
@@ -41,7 +41,7 @@ impl RdsClient {
     pub(crate) async fn global_cluster(&self, name: &str) -> Result<GlobalCluster, ReadError> {
         let operation = "rds:DescribeGlobalClusters";
         let result = self.0.describe_global_clusters().global_cluster_identifier(name).send().await;
-        let output = result.map_err(|error| ReadError::from_sdk(&CODES, operation, &error))?;
+        let output = result.map_err(|error| ReadError::from_sdk(&ERROR_CODES, operation, &error))?;
         let mut cluster = output.global_clusters().iter().filter_map(convert_global_cluster);
         let cluster = cluster.find(|cluster| cluster.name.eq_ignore_ascii_case(name));
         cluster.ok_or_else(|| ReadError::NotFound(format!("{operation}: there is no global cluster {name}")))
@@ -52,7 +52,8 @@ impl RdsClient {
         let (mut clusters, mut marker) = (Vec::new(), None);
         for _ in 0..PAGES_MAX {
             let result = self.0.describe_global_clusters().set_marker(marker).send().await;
-            let output = result.map_err(|error| ReadError::from_sdk(&CODES, "rds:DescribeGlobalClusters", &error))?;
+            let output =
+                result.map_err(|error| ReadError::from_sdk(&ERROR_CODES, "rds:DescribeGlobalClusters", &error))?;
             clusters.extend(output.global_clusters().iter().filter_map(convert_global_cluster));
             marker = output.marker().filter(|marker| !marker.is_empty()).map(str::to_owned);
             if marker.is_none() {
@@ -65,7 +66,7 @@ impl RdsClient {
     pub(crate) async fn db_cluster(&self, name: &str) -> Result<DbCluster, ReadError> {
         let operation = "rds:DescribeDBClusters";
         let result = self.0.describe_db_clusters().db_cluster_identifier(name).send().await;
-        let output = result.map_err(|error| ReadError::from_sdk(&CODES, operation, &error))?;
+        let output = result.map_err(|error| ReadError::from_sdk(&ERROR_CODES, operation, &error))?;
         let cluster = output.db_clusters().first();
         let cluster =
             cluster.ok_or_else(|| ReadError::NotFound(format!("{operation}: there is no DB cluster {name}")))?;
@@ -83,7 +84,7 @@ impl RdsClient {
             let request = self.0.describe_db_cluster_snapshots().db_cluster_identifier(cluster);
             let result = request.snapshot_type("automated").set_marker(marker).send().await;
             let output =
-                result.map_err(|error| ReadError::from_sdk(&CODES, "rds:DescribeDBClusterSnapshots", &error))?;
+                result.map_err(|error| ReadError::from_sdk(&ERROR_CODES, "rds:DescribeDBClusterSnapshots", &error))?;
             let names =
                 output.db_cluster_snapshots().iter().filter_map(|snapshot| snapshot.db_cluster_snapshot_identifier());
             snapshots.extend(names.map(str::to_owned));
@@ -100,7 +101,7 @@ impl RdsClient {
         let call = self.0.switchover_global_cluster().global_cluster_identifier(global);
         match call.target_db_cluster_identifier(target_arn).send().await {
             Ok(output) => accepted(output.request_id()),
-            Err(error) => call_failure(&CODES, "rds:SwitchoverGlobalCluster", &error),
+            Err(error) => call_failure(&ERROR_CODES, "rds:SwitchoverGlobalCluster", &error),
         }
     }
 
@@ -109,7 +110,7 @@ impl RdsClient {
         let call = self.0.failover_global_cluster().global_cluster_identifier(global).allow_data_loss(true);
         match call.target_db_cluster_identifier(target_arn).send().await {
             Ok(output) => accepted(output.request_id()),
-            Err(error) => call_failure(&CODES, "rds:FailoverGlobalCluster", &error),
+            Err(error) => call_failure(&ERROR_CODES, "rds:FailoverGlobalCluster", &error),
         }
     }
 }

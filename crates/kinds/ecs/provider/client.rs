@@ -7,7 +7,7 @@ use mesh_core::plan::job::CallResult;
 use mesh_providers::aws::error::{ErrorCodes, ReadError};
 use mesh_providers::aws::reply::{call_result, count, required, signed};
 
-pub(crate) const CODES: ErrorCodes =
+pub(crate) const ERROR_CODES: ErrorCodes =
     ErrorCodes { not_found: &["ClusterNotFoundException", "ServiceNotFoundException"], ..ErrorCodes::NONE };
 
 pub(super) const DESCRIBE: &str = "ecs:DescribeServices";
@@ -47,7 +47,7 @@ impl EcsClient {
 
     pub(crate) async fn service(&self, cluster: &str, service: &str) -> Result<Service, ReadError> {
         let result = self.0.describe_services().cluster(cluster).services(service).send().await;
-        let output = result.map_err(|error| ReadError::from_sdk(&CODES, DESCRIBE, &error))?;
+        let output = result.map_err(|error| ReadError::from_sdk(&ERROR_CODES, DESCRIBE, &error))?;
         let matches_name = |raw: &&types::Service| [raw.service_name(), raw.service_arn()].contains(&Some(service));
         let Some(raw) = output.services().iter().find(matches_name) else {
             let reason = output.failures().iter().find_map(|failure| failure.reason()).unwrap_or("MISSING");
@@ -71,14 +71,14 @@ impl EcsClient {
     pub(crate) async fn images(&self, task_definition: &str) -> Result<Vec<String>, ReadError> {
         let operation = "ecs:DescribeTaskDefinition";
         let result = self.0.describe_task_definition().task_definition(task_definition).send().await;
-        let output = result.map_err(|error| ReadError::from_sdk(&CODES, operation, &error))?;
+        let output = result.map_err(|error| ReadError::from_sdk(&ERROR_CODES, operation, &error))?;
         let containers = required(output.task_definition(), operation, "taskDefinition")?.container_definitions();
         Ok(containers.iter().filter_map(|container| container.image.clone()).collect())
     }
 
     pub(crate) async fn set_desired(&self, cluster: &str, service: &str, tasks: u32) -> CallResult {
         let call = self.0.update_service().cluster(cluster).service(service).desired_count(signed(tasks));
-        call_result(&CODES, "ecs:UpdateService", call.send().await)
+        call_result(&ERROR_CODES, "ecs:UpdateService", call.send().await)
     }
 }
 

@@ -7,7 +7,7 @@ use mesh_providers::aws::error::ReadError;
 use mesh_providers::aws::lists::Listing;
 use mesh_providers::aws::reply::{count, required};
 
-use super::client::{CODES, DESCRIBE};
+use super::client::{DESCRIBE, ERROR_CODES};
 
 /// The maximum that DescribeServices accepts in one request.
 const DESCRIBE_BATCH_SIZE: usize = 10;
@@ -17,7 +17,7 @@ pub(crate) async fn services(config: &SdkConfig) -> Result<Listing<EcsService>, 
     let ecs = &Client::new(config);
     let Listing { items: clusters, mut truncated } = Listing::read(CLUSTERS_MAX, |token| async move {
         let result = ecs.list_clusters().set_next_token(token).send().await;
-        let output = result.map_err(|error| ReadError::from_sdk(&CODES, "ecs:ListClusters", &error))?;
+        let output = result.map_err(|error| ReadError::from_sdk(&ERROR_CODES, "ecs:ListClusters", &error))?;
         Ok((output.cluster_arns, output.next_token))
     })
     .await?;
@@ -25,7 +25,7 @@ pub(crate) async fn services(config: &SdkConfig) -> Result<Listing<EcsService>, 
     for cluster in &clusters {
         let arns = Listing::read(RESOURCES_MAX, |token| async move {
             let result = ecs.list_services().cluster(cluster).set_next_token(token).send().await;
-            let output = result.map_err(|error| ReadError::from_sdk(&CODES, "ecs:ListServices", &error))?;
+            let output = result.map_err(|error| ReadError::from_sdk(&ERROR_CODES, "ecs:ListServices", &error))?;
             Ok((output.service_arns, output.next_token))
         })
         .await?;
@@ -43,7 +43,7 @@ pub(crate) async fn services(config: &SdkConfig) -> Result<Listing<EcsService>, 
 
 async fn describe(ecs: &Client, cluster: &str, services: &[String]) -> Result<Vec<EcsService>, ReadError> {
     let result = ecs.describe_services().cluster(cluster).set_services(Some(services.to_vec())).send().await;
-    let output = result.map_err(|error| ReadError::from_sdk(&CODES, DESCRIBE, &error))?;
+    let output = result.map_err(|error| ReadError::from_sdk(&ERROR_CODES, DESCRIBE, &error))?;
     let convert = |service: &Service| {
         Ok(EcsService {
             // An ARN ends in `cluster/NAME`.

@@ -9,7 +9,7 @@ use mesh_providers::aws::reply::{count, required, signed};
 use serde::{Deserialize, Serialize};
 
 /// `ResourceInUseException`: another change of the node group is under way.
-pub(crate) const CODES: ErrorCodes = ErrorCodes { transient: &["ResourceInUseException"], ..ErrorCodes::NONE };
+pub(crate) const ERROR_CODES: ErrorCodes = ErrorCodes { transient: &["ResourceInUseException"], ..ErrorCodes::NONE };
 
 const DESCRIBE_CLUSTER: &str = "eks:DescribeCluster";
 
@@ -61,7 +61,7 @@ impl EksClient {
     pub(crate) async fn node_group(&self, cluster: &str, name: &str) -> Result<NodeGroup, ReadError> {
         let operation = "eks:DescribeNodegroup";
         let result = self.0.describe_nodegroup().cluster_name(cluster).nodegroup_name(name).send().await;
-        let output = result.map_err(|error| ReadError::from_sdk(&CODES, operation, &error))?;
+        let output = result.map_err(|error| ReadError::from_sdk(&ERROR_CODES, operation, &error))?;
         let group = required(output.nodegroup(), operation, "nodegroup")?;
         let sizes = required(group.scaling_config(), operation, "scalingConfig")?;
         let issue = |issue: &types::Issue| HealthIssue {
@@ -92,14 +92,14 @@ impl EksClient {
                 let id = output.update().and_then(|update| update.id()).unwrap_or("accepted");
                 CallResult::Accepted { reference: id.to_owned() }
             }
-            Err(error) => call_failure(&CODES, "eks:UpdateNodegroupConfig", &error),
+            Err(error) => call_failure(&ERROR_CODES, "eks:UpdateNodegroupConfig", &error),
         }
     }
 
     pub(crate) async fn update(&self, cluster: &str, name: &str, id: &str) -> Result<UpdateStatus, ReadError> {
         let operation = "eks:DescribeUpdate";
         let result = self.0.describe_update().name(cluster).nodegroup_name(name).update_id(id).send().await;
-        let output = result.map_err(|error| ReadError::from_sdk(&CODES, operation, &error))?;
+        let output = result.map_err(|error| ReadError::from_sdk(&ERROR_CODES, operation, &error))?;
         let update = required(output.update(), operation, "update")?;
         let errors = update.errors().iter().map(|error| {
             let code = error.error_code().map_or("error", |code| code.as_str());
@@ -117,7 +117,7 @@ impl EksClient {
 
     async fn cluster(&self, cluster: &str) -> Result<types::Cluster, ReadError> {
         let result = self.0.describe_cluster().name(cluster).send().await;
-        let output = result.map_err(|error| ReadError::from_sdk(&CODES, DESCRIBE_CLUSTER, &error))?;
+        let output = result.map_err(|error| ReadError::from_sdk(&ERROR_CODES, DESCRIBE_CLUSTER, &error))?;
         required(output.cluster, DESCRIBE_CLUSTER, "cluster")
     }
 

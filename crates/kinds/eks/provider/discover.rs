@@ -11,7 +11,7 @@ use mesh_providers::aws::error::ReadError;
 use mesh_providers::aws::lists::{CONCURRENCY_MAX, Listing, truncation_warning};
 use mesh_providers::diagnostics::{read_failure, with_timeout};
 
-use super::client::{CODES, EksClient};
+use super::client::{ERROR_CODES, EksClient};
 use super::pods::KubernetesClient;
 
 /// Lists clusters with their node groups. The EKS API does not report their namespaces.
@@ -20,7 +20,7 @@ pub(crate) async fn clusters(config: &SdkConfig) -> Result<Listing<DiscoveredClu
     let eks = EksClient::new(config);
     let Listing { items: names, truncated } = Listing::read(CLUSTERS_MAX, |token| async move {
         let result = client.list_clusters().set_next_token(token).send().await;
-        let output = result.map_err(|error| ReadError::from_sdk(&CODES, "eks:ListClusters", &error))?;
+        let output = result.map_err(|error| ReadError::from_sdk(&ERROR_CODES, "eks:ListClusters", &error))?;
         Ok((output.clusters, output.next_token))
     })
     .await?;
@@ -34,7 +34,7 @@ async fn describe(client: &Client, eks: &EksClient, name: String) -> Result<Disc
     let cluster = name.as_str();
     let groups = Listing::read(NODE_GROUPS_MAX, |token| async move {
         let result = client.list_nodegroups().cluster_name(cluster).set_next_token(token).send().await;
-        let output = result.map_err(|error| ReadError::from_sdk(&CODES, "eks:ListNodegroups", &error))?;
+        let output = result.map_err(|error| ReadError::from_sdk(&ERROR_CODES, "eks:ListNodegroups", &error))?;
         Ok((output.nodegroups, output.next_token))
     })
     .await?;

@@ -7,7 +7,8 @@ use mesh_providers::aws::error::{ErrorCodes, ReadError};
 use mesh_providers::aws::lists::Listing;
 use mesh_providers::aws::reply::required;
 
-const CODES: ErrorCodes = ErrorCodes { denied: &["ForbiddenException", "UnauthorizedException"], ..ErrorCodes::NONE };
+const ERROR_CODES: ErrorCodes =
+    ErrorCodes { denied: &["ForbiddenException", "UnauthorizedException"], ..ErrorCodes::NONE };
 
 const LIST: &str = "kafka:ListClustersV2";
 /// Maximum number of clusters with the same name prefix. No real account has more in one region.
@@ -47,7 +48,7 @@ impl KafkaClient {
         Listing::read(max, |token| async move {
             let call = self.0.list_clusters_v2().set_cluster_name_filter(prefix.map(str::to_owned));
             let result = call.set_next_token(token).send().await;
-            let output = result.map_err(|error| ReadError::from_sdk(&CODES, LIST, &error))?;
+            let output = result.map_err(|error| ReadError::from_sdk(&ERROR_CODES, LIST, &error))?;
             Ok((output.cluster_info_list, output.next_token))
         })
         .await

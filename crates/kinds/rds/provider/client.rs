@@ -17,7 +17,7 @@ mod replicas;
 
 pub(crate) use replicas::InstanceSettings;
 
-pub(crate) const CODES: ErrorCodes = ErrorCodes {
+pub(crate) const ERROR_CODES: ErrorCodes = ErrorCodes {
     not_found: &[
         "DBInstanceNotFound",
         "DBInstanceNotFoundFault",
@@ -105,7 +105,7 @@ impl RdsClient {
             .interceptor(date.clone())
             .send()
             .await
-            .map_err(|error| ReadError::from_sdk(&CODES, operation, &error))?;
+            .map_err(|error| ReadError::from_sdk(&ERROR_CODES, operation, &error))?;
         let raw = output
             .db_instances()
             .iter()
@@ -133,7 +133,7 @@ impl RdsClient {
                 .set_marker(marker)
                 .send()
                 .await
-                .map_err(|error| ReadError::from_sdk(&CODES, operation, &error))?;
+                .map_err(|error| ReadError::from_sdk(&ERROR_CODES, operation, &error))?;
             events.extend(output.events().iter().filter_map(|event| {
                 let at = event.date().and_then(timestamp)?;
                 Some(Event { at, message: event.message().unwrap_or_default().to_owned() })
@@ -159,7 +159,7 @@ impl RdsClient {
             .await;
         match result {
             Ok(output) => accepted(output.request_id()),
-            Err(error) => call_failure(&CODES, "rds:ModifyDBInstance", &error),
+            Err(error) => call_failure(&ERROR_CODES, "rds:ModifyDBInstance", &error),
         }
     }
 
@@ -174,14 +174,14 @@ impl RdsClient {
             .await;
         match result {
             Ok(output) => accepted(output.request_id()),
-            Err(error) => call_failure(&CODES, "rds:ModifyDBInstance", &error),
+            Err(error) => call_failure(&ERROR_CODES, "rds:ModifyDBInstance", &error),
         }
     }
 
     pub(crate) async fn reboot(&self, instance: &str) -> CallResult {
         match self.0.reboot_db_instance().db_instance_identifier(instance).send().await {
             Ok(output) => accepted(output.request_id()),
-            Err(error) => call_failure(&CODES, "rds:RebootDBInstance", &error),
+            Err(error) => call_failure(&ERROR_CODES, "rds:RebootDBInstance", &error),
         }
     }
 
@@ -189,7 +189,7 @@ impl RdsClient {
     pub(crate) async fn snapshot_status(&self, snapshot: &str) -> Result<Option<String>, ReadError> {
         let operation = "rds:DescribeDBSnapshots";
         let result = self.0.describe_db_snapshots().db_snapshot_identifier(snapshot).send().await;
-        match result.map_err(|error| ReadError::from_sdk(&CODES, operation, &error)) {
+        match result.map_err(|error| ReadError::from_sdk(&ERROR_CODES, operation, &error)) {
             Ok(output) => {
                 let is_match = |id: &str| id.eq_ignore_ascii_case(snapshot);
                 let raw =
@@ -205,7 +205,7 @@ impl RdsClient {
         let call = self.0.create_db_snapshot().db_instance_identifier(instance).db_snapshot_identifier(snapshot);
         match call.send().await {
             Ok(output) => accepted(output.request_id()),
-            Err(error) => call_failure(&CODES, "rds:CreateDBSnapshot", &error),
+            Err(error) => call_failure(&ERROR_CODES, "rds:CreateDBSnapshot", &error),
         }
     }
 
@@ -219,7 +219,7 @@ impl RdsClient {
             .await;
         match result {
             Ok(output) => accepted(output.request_id()),
-            Err(error) => call_failure(&CODES, "rds:PromoteReadReplica", &error),
+            Err(error) => call_failure(&ERROR_CODES, "rds:PromoteReadReplica", &error),
         }
     }
 }

@@ -5,13 +5,13 @@ use mesh_core::diagnostics::{DATABASES_MAX, DiscoveredDatabase, TAGS_MAX};
 use mesh_providers::aws::error::ReadError;
 use mesh_providers::aws::lists::Listing;
 
-use super::client::CODES;
+use super::client::ERROR_CODES;
 
 pub(crate) async fn databases(config: &SdkConfig) -> Result<Listing<DiscoveredDatabase>, ReadError> {
     let client = &Client::new(config);
     Listing::read(DATABASES_MAX, |marker| async move {
         let result = client.describe_db_instances().set_marker(marker).send().await;
-        let output = result.map_err(|error| ReadError::from_sdk(&CODES, "rds:DescribeDBInstances", &error))?;
+        let output = result.map_err(|error| ReadError::from_sdk(&ERROR_CODES, "rds:DescribeDBInstances", &error))?;
         Ok((Some(output.db_instances().iter().map(convert_instance).collect()), output.marker))
     })
     .await

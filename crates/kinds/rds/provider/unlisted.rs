@@ -34,7 +34,7 @@ fn evaluate(
     // A cluster's instances have their own names, so the cluster is matched instead.
     let promoted = manifest.resources.iter().filter(|resource| resource.kind.is_promoted());
     let listed: BTreeSet<String> =
-        promoted.flat_map(|resource| resource.kind.identities()).map(|(_, name)| name).collect();
+        promoted.flat_map(|resource| resource.kind.unique_ids()).map(|(_, name)| name).collect();
     let is_unlisted = |database: &&DiscoveredDatabase| {
         let claimed = ownership(manifest.service.as_str(), &BTreeSet::new(), &database.instance, &database.tags);
         // A replica in its primary's region has no data that the primary lacks.

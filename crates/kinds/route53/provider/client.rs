@@ -33,7 +33,7 @@ pub(crate) mod health;
 mod lists;
 mod protections;
 
-pub(crate) const CODES: ErrorCodes = ErrorCodes {
+pub(crate) const ERROR_CODES: ErrorCodes = ErrorCodes {
     not_found: &["NoSuchHealthCheck", "NoSuchHostedZone"],
     transient: &["PriorRequestNotComplete"],
     is_stale: |code, message| code == "InvalidChangeBatch" && is_stale(message),
@@ -94,11 +94,11 @@ impl Route53Client {
             self.rate_limit().await;
             match send().await {
                 Err(error) if is_throttled(&error) => tokio::time::sleep(pause).await,
-                result => return result.map_err(|error| ReadError::from_sdk(&CODES, operation, &error)),
+                result => return result.map_err(|error| ReadError::from_sdk(&ERROR_CODES, operation, &error)),
             }
         }
         self.rate_limit().await;
-        send().await.map_err(|error| ReadError::from_sdk(&CODES, operation, &error))
+        send().await.map_err(|error| ReadError::from_sdk(&ERROR_CODES, operation, &error))
     }
 
     /// All record sets of `record` that can carry an answer, and its token.
@@ -174,7 +174,7 @@ impl Route53Client {
                         false => CallResult::Rejected { reason },
                     }
                 }
-                None => call_failure(&CODES, operation, &error),
+                None => call_failure(&ERROR_CODES, operation, &error),
             },
         }
     }

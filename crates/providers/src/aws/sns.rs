@@ -7,7 +7,7 @@ use mesh_core::plan::job::CallResult;
 
 use super::error::{ErrorCodes, ReadError, call_failure};
 
-pub(super) const CODES: ErrorCodes = ErrorCodes { denied: &["AuthorizationError"], ..ErrorCodes::NONE };
+pub(super) const ERROR_CODES: ErrorCodes = ErrorCodes { denied: &["AuthorizationError"], ..ErrorCodes::NONE };
 
 #[derive(Clone, Debug)]
 pub(crate) struct Sns(Client);
@@ -33,7 +33,7 @@ impl Sns {
         let result = self.0.get_topic_attributes().topic_arn(topic_arn).send().await;
         match result.map_err(|error| (error.as_service_error().is_some(), error)) {
             Ok(_) => Ok(()),
-            Err((answered, error)) => match ReadError::from_sdk(&CODES, "sns:GetTopicAttributes", &error) {
+            Err((answered, error)) => match ReadError::from_sdk(&ERROR_CODES, "sns:GetTopicAttributes", &error) {
                 ReadError::NotFound(reason) => Err(ReadError::NotFound(reason)),
                 ReadError::Denied { .. } => Ok(()),
                 ReadError::Unreadable(_) if answered => Ok(()),
@@ -65,7 +65,7 @@ impl Sns {
                 Some(id) => CallResult::Accepted { reference: id.to_owned() },
                 None => CallResult::Unknown { reason: "sns:Publish: the response contains no message id".to_owned() },
             },
-            Err(error) => call_failure(&CODES, "sns:Publish", &error),
+            Err(error) => call_failure(&ERROR_CODES, "sns:Publish", &error),
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use mesh_core::plan::job::Job;
 
-use crate::nemesis::CriticalPoint;
+use crate::nemesis::Failpoint;
 use crate::world::World;
 
 impl World {
@@ -10,7 +10,7 @@ impl World {
         self.check_fail_static(job);
         self.check_human_wins(job);
         self.check_declared(agent, job);
-        self.inject_at(CriticalPoint::Called { agent }, &job.run);
+        self.inject_at(Failpoint::Called { agent }, &job.run);
         let run = self.checker.cluster.runs.get(&job.run);
         let work = run.and_then(|run| run.work(&job.step, job.direction));
         let intent = work.and_then(|work| work.intents.iter().find(|intent| intent.seq == job.token.intent));

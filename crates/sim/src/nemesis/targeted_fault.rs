@@ -1,6 +1,6 @@
 //! Faults that are timed to expose a specific kind of bug.
 
-use super::CriticalPoint;
+use super::Failpoint;
 use crate::event::Process;
 use crate::fault::{Fault, ScheduledFault};
 use crate::net::{Component, component_links};
@@ -18,13 +18,13 @@ pub enum TargetedFault {
 }
 
 impl World {
-    pub fn targeted_fault(&mut self, targeted_fault: TargetedFault, point: CriticalPoint) {
+    pub fn targeted_fault(&mut self, targeted_fault: TargetedFault, point: Failpoint) {
         match (targeted_fault, point) {
             (TargetedFault::PowerLoss, _) => {
                 let duration = self.rng.between(300, 3_000) * MILLI;
                 self.crash_all_coordinators(duration);
             }
-            (TargetedFault::Minority, CriticalPoint::IntentOpened { .. }) => self.crash_majority(),
+            (TargetedFault::Minority, Failpoint::IntentOpened { .. }) => self.crash_majority(),
             (TargetedFault::Minority | TargetedFault::LeaderChange, _) => {}
         }
     }

@@ -88,7 +88,7 @@ async fn a_region_that_was_left_replicates_again_and_the_service_switches_back_w
 
     let called: BTreeSet<String> =
         harness.applied_mutations().await.into_keys().map(|(operation, _)| operation).collect();
-    let standby = statements("agent-act.json", EAST).into_iter().find(|item| item["Sid"] == "MakeAStandbyAgain");
+    let standby = statements("agent-act.json", EAST).into_iter().find(|item| item["Sid"] == "CreateReplica");
     assert!(standby.is_some() && called.contains("CreateDBInstanceReadReplica"), "{called:?}");
 }
 

@@ -45,8 +45,7 @@ async fn the_policies_are_enough_for_a_failover_and_allow_no_call_that_it_does_n
         calls.iter().filter(|(_, outcome, _)| outcome == "applied").map(|(call, _, _)| call.clone()).collect();
     // A region that returns needs the snapshot: `fence_on_return` fences one under these policies, and `failback`
     // reprotects one.
-    let later =
-        ["KeepWhatAClosedDatabaseHas", "MakeAStandbyAgain", "CopyFromOtherRegions", "GiveTheStandbyItsParameters"];
+    let later = ["SnapshotFormerPrimary", "CreateReplica", "CopyFromOtherRegions", "SetReplicaParameterGroup"];
     let failover = |statement: &Value| later.iter().all(|sid| statement["Sid"] != *sid);
     for statement in statements("agent-act.json", "us-west-2").into_iter().filter(failover) {
         let actions = match &statement["Action"] {

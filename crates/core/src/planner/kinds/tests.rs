@@ -97,14 +97,14 @@ fn every_kind_is_read_back_from_what_it_writes_and_its_steps_from_their_names() 
     let all = [all(), vec![shop().resources.remove(0).kind, postgresql]].concat();
     assert_eq!(all.len(), KEYS.len(), "each kind is in this test");
     for spec in all {
-        assert_eq!(ResourceSpec::read(spec.key(), &spec.write()).as_ref(), Some(&spec));
+        assert_eq!(ResourceSpec::from_fields(spec.key(), &spec.to_fields()).as_ref(), Some(&spec));
         assert_eq!(spec.database().is_some(), spec.writer("db", &from, &to).is_some());
         let templates = spec.templates(&from, &to);
         assert_eq!(templates.is_empty(), spec.database().is_some(), "{} has steps in one way", spec.key());
         for template in &templates {
             let (info, StepDraft { title, action, undo }) = (template.info(), template.draft(None, Duration::ZERO));
             assert!(names.insert(info.name), "{} names two steps", info.name);
-            assert_eq!(ResourceStep::read(spec.key(), action.write()).as_ref(), Some(&action));
+            assert_eq!(ResourceStep::from_fields(spec.key(), action.to_fields()).as_ref(), Some(&action));
             let json = serde_json::to_value(Action::from(action.clone())).expect("JSON");
             assert_eq!(json["type"], info.name);
             assert_eq!(serde_json::from_value::<Action>(json).ok(), Some(action.clone().into()));
@@ -206,7 +206,7 @@ fn nodes_and_pods_are_each_restored_from_their_own_preflight_check() {
         let step = plan.step(&StepId::new(id).expect("a name")).expect("it is there");
         let Some(Action::Resource(resource_step)) = &step.undo else { panic!("{id} has no undo") };
         assert_eq!(
-            (resource_step.resource(&step.region).as_str(), resource_step.write()["baseline_step"].as_str()),
+            (resource_step.resource(&step.region).as_str(), resource_step.to_fields()["baseline_step"].as_str()),
             (resource, Some(preflight))
         );
     }
@@ -215,7 +215,7 @@ fn nodes_and_pods_are_each_restored_from_their_own_preflight_check() {
 #[test]
 fn a_cluster_without_a_node_group_has_no_step_for_nodes() {
     let spec = eks(eks::EksCluster { node_group: None, nodes: None, deployments: BTreeMap::new(), ..eks_cluster() });
-    assert_eq!(ResourceSpec::read("eks", &spec.write()).as_ref(), Some(&spec));
+    assert_eq!(ResourceSpec::from_fields("eks", &spec.to_fields()).as_ref(), Some(&spec));
     let plan =
         plan_failover(&single_writer(vec![aurora(), spec]), &region(WEST), &LossEvidence::default()).expect("a plan");
     assert!(after(&plan, "kubernetes-scale-eks").contains("kubernetes-check-eks"));
@@ -239,7 +239,7 @@ fn a_table_is_awaited_within_the_objective_if_both_regions_have_it() {
 fn a_table_is_compared_with_the_region_that_serves() {
     let other_end = |here: &str, active: &str| {
         let check = table(&["a", "b", "c"]).checks(&region(active), &region(here)).first()?.draft(None, Duration::ZERO);
-        check.action.write()["from"].as_str().map(region)
+        check.action.to_fields()["from"].as_str().map(region)
     };
     assert_eq!(other_end("c", "b"), Some(region("b")));
     assert_eq!(other_end("b", "b"), Some(region("a")));

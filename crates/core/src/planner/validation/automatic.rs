@@ -97,7 +97,7 @@ fn check_predicate(manifest: &Manifest, rule: &Predicate, path: &str, problems: 
                 .find(|candidate| candidate.name == *resource)
                 .map(|candidate| &candidate.kind);
             let countable = kind.is_some_and(|kind| match table {
-                None => kind.count_permission().is_some(),
+                None => kind.item_count_permission().is_some(),
                 Some(_) => kind.database().is_some_and(|database| database.counts_rows),
             });
             problems.require(

@@ -345,7 +345,7 @@ fn scaling_is_undone_to_the_capacity_that_preflight_recorded() {
     with_resources(&mut cluster);
     let plan = failover(&cluster);
     let baseline_of = |step: &Step| {
-        let parameters = step.undo.as_ref()?.as_resource()?.write();
+        let parameters = step.undo.as_ref()?.as_resource()?.to_fields();
         Some((step.id.clone(), StepId::new(parameters.get("baseline_step")?.as_str()?).expect("a name")))
     };
     let restores: Vec<(StepId, StepId)> = plan.steps.iter().filter_map(baseline_of).collect();

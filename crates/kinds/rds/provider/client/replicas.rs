@@ -9,7 +9,7 @@ use mesh_core::plan::job::CallResult;
 use mesh_providers::aws::error::{ReadError, call_failure};
 use serde::{Deserialize, Serialize};
 
-use super::{CODES, RdsClient, accepted};
+use super::{ERROR_CODES, RdsClient, accepted};
 
 /// AWS reserves tags with this prefix.
 const RESERVED_TAG_PREFIX: &str = "aws:";
@@ -72,7 +72,7 @@ impl RdsClient {
         let operation = "rds:DescribeDBInstances";
         match self.0.describe_db_instances().db_instance_identifier(instance).send().await {
             Ok(output) => Ok(output.db_instances().first().map(convert_settings)),
-            Err(error) => match ReadError::from_sdk(&CODES, operation, &error) {
+            Err(error) => match ReadError::from_sdk(&ERROR_CODES, operation, &error) {
                 ReadError::NotFound(_) => Ok(None),
                 error @ (ReadError::Denied { .. } | ReadError::Unreadable(_)) => Err(error),
             },
@@ -83,7 +83,7 @@ impl RdsClient {
         let call = self.0.modify_db_instance().db_instance_identifier(instance).new_db_instance_identifier(name);
         match call.apply_immediately(true).send().await {
             Ok(output) => accepted(output.request_id()),
-            Err(error) => call_failure(&CODES, "rds:ModifyDBInstance", &error),
+            Err(error) => call_failure(&ERROR_CODES, "rds:ModifyDBInstance", &error),
         }
     }
 
@@ -91,7 +91,7 @@ impl RdsClient {
         let call = self.0.modify_db_instance().db_instance_identifier(instance).db_parameter_group_name(group);
         match call.apply_immediately(true).send().await {
             Ok(output) => accepted(output.request_id()),
-            Err(error) => call_failure(&CODES, "rds:ModifyDBInstance", &error),
+            Err(error) => call_failure(&ERROR_CODES, "rds:ModifyDBInstance", &error),
         }
     }
 
@@ -124,7 +124,7 @@ impl RdsClient {
             .await;
         match result {
             Ok(output) => accepted(output.request_id()),
-            Err(error) => call_failure(&CODES, "rds:CreateDBInstanceReadReplica", &error),
+            Err(error) => call_failure(&ERROR_CODES, "rds:CreateDBInstanceReadReplica", &error),
         }
     }
 }

@@ -7,7 +7,7 @@ use mesh_core::kinds::route53::{FAILURE_THRESHOLD, REQUEST_INTERVAL_S};
 use mesh_core::plan::job::CallResult;
 use mesh_providers::aws::error::{ReadError, call_failure};
 
-use super::{CODES, Route53Client};
+use super::{ERROR_CODES, Route53Client};
 
 /// Route 53 lists 100 health checks per page, and allows an account 200 unless its quota was raised.
 const PAGES_MAX: usize = 50;
@@ -109,7 +109,7 @@ impl Route53Client {
                     reason: "route53:CreateHealthCheck: the response contains no health check".to_owned(),
                 },
             },
-            Err(error) => call_failure(&CODES, "route53:CreateHealthCheck", &error),
+            Err(error) => call_failure(&ERROR_CODES, "route53:CreateHealthCheck", &error),
         }
     }
 }
