@@ -180,7 +180,7 @@ def test_plans_that_undo_a_failover_are_refused_and_the_printed_blocks_keep_them
     assert groups_of(harness, OLD, "orders") == [workspace.groups[OLD][1]]
     assert records(harness, workspace.zone)[(NAME, "A")] == ["127.0.0.2"]
 
-    unprotected = {name: (workspace.dir / name).read_text() for name in ("main.tf", "terraform.tfstate")}
+    without_blocks = {name: (workspace.dir / name).read_text() for name in ("main.tf", "terraform.tfstate")}
     for block in workspace.ctl("blocks")["lifecycle"]:
         workspace.edit(f"# <{block['resource']}>", block["hcl"])
     workspace.assert_empty_plan()
@@ -196,13 +196,13 @@ def test_plans_that_undo_a_failover_are_refused_and_the_printed_blocks_keep_them
     assert groups_of(harness, OLD, "orders-retained-g2") == [workspace.groups[OLD][1]]
 
     # Without the blocks, the provider follows the renamed instance. Once that is deleted, it takes the new replica for it.
-    protected = {name: (workspace.dir / name).read_text() for name in unprotected}
-    restore(workspace, unprotected)
+    with_blocks = {name: (workspace.dir / name).read_text() for name in without_blocks}
+    restore(workspace, without_blocks)
     assert PRIMARY in workspace.refused(workspace.plan("renamed"))
     harness.client("rds").delete_db_instance(DBInstanceIdentifier="orders-retained-g2", SkipFinalSnapshot=True)
     assert PRIMARY in workspace.refused(workspace.plan("cleanup"))
 
-    restore(workspace, protected)
+    restore(workspace, with_blocks)
     workspace.move(NEW, OLD)
     workspace.assert_empty_plan()
 
