@@ -115,7 +115,18 @@ def test_meshctl_applies_a_configuration_once_and_keeps_the_state(program, tmp_p
 
 def test_the_command_of_the_manual_applies_a_configuration(tmp_path):
     (tmp_path / "main.tf").write_text('resource "terraform_data" "network" {}\n')
-    (apply,) = manual.commands("docs/tools/terraform.md", "Run Terraform")
+    (apply,) = manual.commands("docs/tools/terraform.md", "Run Terraform as a step")
     env = {"PATH": os.environ["PATH"], "HOME": str(tmp_path), "CHECKPOINT_DISABLE": "1"}
     manual.run(apply.replace("/srv/infra", str(tmp_path)), tmp_path, env)
     assert "network" in (tmp_path / "terraform.tfstate.d/us-west-2/terraform.tfstate").read_text()
+
+
+def test_the_pipeline_of_the_manual_applies_a_plan_that_changes_no_service(tmp_path):
+    (tmp_path / "main.tf").write_text('resource "terraform_data" "network" {}\n')
+    (pipeline,) = manual.commands("docs/tools/terraform.md", "Check a plan in your pipeline")
+    (blocks,) = manual.commands("docs/tools/terraform.md", "After a reprotect")
+    env = {"PATH": os.environ["PATH"], "HOME": str(tmp_path), "CHECKPOINT_DISABLE": "1"}
+    manifest = f"--file {manual.ROOT}/examples/shop.yaml"
+    manual.run(pipeline.replace("check-plan", f"check-plan {manifest} --active us-east-1"), tmp_path, env)
+    assert "network" in (tmp_path / "terraform.tfstate").read_text()
+    assert "import {" not in manual.run(blocks.replace("blocks", f"blocks {manifest}"), tmp_path, env)

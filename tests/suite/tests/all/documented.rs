@@ -58,7 +58,9 @@ const RUN_ELSEWHERE: &[(&str, &str, &str)] = &[
     ("docs/tools/check.md", "Check buckets and tables", "tests/suite/tests/all/check.rs"),
     ("docs/tools/copy.md", "Copy data", "tests/suite/tests/all/copies.rs"),
     ("docs/tools/copy.md", "Cutover", "tests/suite/tests/all/copies.rs"),
-    ("docs/tools/terraform.md", "Run Terraform", "tests/deploy/test_terraform.py"),
+    ("docs/tools/terraform.md", "After a reprotect", "tests/deploy/test_terraform.py"),
+    ("docs/tools/terraform.md", "Check a plan in your pipeline", "tests/deploy/test_terraform.py"),
+    ("docs/tools/terraform.md", "Run Terraform as a step", "tests/deploy/test_terraform.py"),
 ];
 
 /// The beginning of each command that no test runs, and the reason. `make -n` checks the targets.
