@@ -17,7 +17,7 @@ use tonic::transport::Channel;
 
 use super::{Leases, PromiseRound};
 
-/// How often an expiring right is checked.
+/// How often an expiring lease is checked.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// How long to wait for one agent's answer. A round gains only one lease length, so slower answers are not awaited.
 pub const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);

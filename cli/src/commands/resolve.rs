@@ -43,6 +43,13 @@ fn render_entries(entries: &[&LostWrites], view: &MeshStatus) -> String {
         entries => entries.iter().map(|entry| text::lost_writes_details(entry)).collect::<Vec<String>>().join("\n"),
     };
     for (id, service) in &view.services {
+        let former = service.authority.keys().filter(|it| **it != service.active && !service.rejoined.contains(*it));
+        for region in former.filter(|_| service.manifest.is_synchronous()) {
+            out.push_str(&format!(
+                "\n{region} is not checked for unconfirmed commits of {id}: `meshctl service reprotect {id} --in {region}` \
+                 keeps and lists them."
+            ));
+        }
         for (region, _) in service.unfenced_regions() {
             out.push_str(&format!(
                 "\n{region} may still accept writes of {id}: their amount is known once it is fenced."

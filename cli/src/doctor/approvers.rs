@@ -18,7 +18,7 @@ pub fn keys(keys: &[(KeyId, EnrolledKey)]) -> Diagnostic {
         ),
         0 => Diagnostic::problem(
             "approval keys",
-            "none is enrolled: a failover from a dead region would be blocked, and nobody could approve it",
+            "none is enrolled: if a failover needs a data-loss approval, nobody can give it",
             remediation,
         ),
         _ => Diagnostic::problem(

@@ -34,11 +34,17 @@ pub fn render(plan: &Plan, hash: &Hash32, estimate: &DurationEstimate, verbose: 
         PredictedLoss::Nothing => {}
         loss if verbose => out.push_str(&format!("Expected loss: {}\n", text::loss(loss))),
         PredictedLoss::Lag { .. } => {
-            out.push_str(&format!("Nothing is lost if {} still answers and can be fenced.\n", plan.from));
+            out.push_str(&format!(
+                "Nothing is lost if {} can be fenced and {} still replicates from it.\n",
+                plan.from, plan.to
+            ));
         }
         // Data that is only copied loses writes in any case.
         PredictedLoss::Unknown => {
-            out.push_str(&format!("Replicated data is complete if {} still answers and can be fenced.\n", plan.from));
+            out.push_str(&format!(
+                "Replicated data is complete if {} can be fenced and replication works.\n",
+                plan.from
+            ));
         }
     }
     out.push_str(&format!("{}\n", summary(plan, estimate, style)));

@@ -391,7 +391,7 @@ fn signal_table(signals: &[&Signal], now: Timestamp, style: TextStyle) -> String
             signal.region.to_string(),
             signal.subject.clone(),
             signal.observer.to_string(),
-            status::reading(&signal.reading, now, REASON_LEN_MAX).to_string(),
+            status::reading(signal, now, REASON_LEN_MAX).to_string(),
             format!("{} ago", text::duration(now.since(signal.at))),
         ]);
     }

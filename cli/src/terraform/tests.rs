@@ -40,6 +40,15 @@ fn a_new_ttl_passes_only_with_the_address_of_the_active_region() {
 }
 
 #[test]
+fn a_rule_of_the_fence_group_may_not_admit_other_clients() {
+    let mut rule = recorded("unknown", "aws_vpc_security_group_ingress_rule.all");
+    rule["change"]["actions"] = json!(["update"]);
+    rule["change"]["before"] = rule["change"]["after"].clone();
+    rule["change"]["after"]["cidr_ipv4"] = json!("0.0.0.0/0");
+    assert_refused(&rule, WEST, "changes `cidr_ipv4`");
+}
+
+#[test]
 fn only_a_known_standby_may_be_deleted() {
     let replica = deletion(recorded("ttl", REPLICA));
     assert_eq!(reasons(ORDERS, &replica, EAST), "");

@@ -143,7 +143,10 @@ pub(crate) fn recorded_remediations(kind: AlertKind, state: &Service, alert: &Al
             vec![Remediation::new("See where the traffic goes", format!("meshctl traffic shift {service}"))]
         }
         AlertKind::RollbackIncomplete => {
-            vec![Remediation::new("When you have restored it by hand", format!("meshctl alert ack {service}"))]
+            let acknowledge =
+                Remediation::new("When you have restored it by hand", format!("meshctl alert ack {service}"));
+            let complete = Remediation::new("Or complete the move", format!("meshctl switchover {service} --to {to}"));
+            std::iter::once(acknowledge).chain((*to != state.active).then_some(complete)).collect()
         }
         AlertKind::StalePool => {
             let repair = |region: &str| {

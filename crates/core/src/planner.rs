@@ -14,6 +14,7 @@ use crate::plan::shift::Shares;
 use crate::plan::{Action, Plan, PlanKind, PredictedLoss, RetryPolicy, Reversibility, Step};
 use crate::policy::progress::fence::needs_lease_expiry_proof;
 use crate::state::Service;
+use crate::state::alert::AlertKind;
 use crate::state::run::run_id;
 
 mod clients;
@@ -117,6 +118,12 @@ pub(crate) fn plan_partial_failover(
     warnings.extend(shift::override_warning(service));
     warnings.extend(other_standbys(manifest, &service.active, to));
     warnings.extend(copies::warning(manifest, &service.active, to));
+    if service.open_alert(AlertKind::SecondWriter).is_some_and(|alert| alert.to == *to) {
+        warnings.push(format!(
+            "a database in {to} was seen accepting writes: it may lack all later writes of {}",
+            service.active
+        ));
+    }
     finish(service, PlanKind::Failover, to, steps, warnings, loss::expected(service, to, evidence.onset, &evidence.lag))
 }
 

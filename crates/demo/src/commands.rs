@@ -1,4 +1,4 @@
-//! `mesh-demo up` and the commands for what it leaves running: a mesh to play with, and disasters to give it.
+//! `mesh-demo up` and the commands for what it leaves running: a local mesh, and fault injection.
 
 use std::path::{Path, PathBuf};
 use std::process::Stdio;

@@ -42,6 +42,7 @@ mod tests {
     fn the_core_reads_every_step_output_as_it_was_written() {
         let at = Timestamp::from_millis;
         let all = StepOutput {
+            wal_digest: Some("ab12".to_owned()),
             demoted: true,
             standalone: true,
             replication_broken: Some(r#"error: slot "a\b", {lost}"#.to_owned()),

@@ -133,7 +133,10 @@ pub fn lost_writes_details(entry: &LostWrites) -> String {
         ));
     }
     if entry.copies.is_empty() && entry.data_directories.is_empty() {
-        out.push_str(&format!("  no copy is recorded: look for the writes in the databases of {}\n", entry.region));
+        out.push_str(&format!(
+            "  no copy is recorded: check the databases of {}, including those that a reprotect has renamed\n",
+            entry.region
+        ));
     }
     match &entry.resolution {
         Some(resolution) => out.push_str(&format!(

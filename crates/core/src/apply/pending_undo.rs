@@ -25,7 +25,8 @@ impl ClusterState {
     /// Call it when a rollback has ended, or was abandoned.
     pub(super) fn alert_on_pending_undo(&mut self, id: &RunId) {
         let Some(run) = self.runs.get(id) else { return };
-        let pending = self.pending_undo(run).into_iter().filter(|step| is_unmonitored(step));
+        let pending =
+            self.pending_undo(run).into_iter().filter(|step| is_unmonitored(step) || step.action.transfers_writer());
         let mut resources: BTreeSet<String> = pending.map(|step| step.action.resource(&step.region)).collect();
         let Some(service) = self.services.get_mut(&run.plan.service).filter(|_| !resources.is_empty()) else { return };
         let (kind, active) = (AlertKind::RollbackIncomplete, &service.active);
@@ -37,7 +38,7 @@ impl ClusterState {
              serve all requests or events there.",
             run.plan.service
         );
-        let alert = Alert::new(kind, self.now, &subject, active, &text, &service.manifest);
+        let alert = Alert::new(kind, self.now, &subject, &run.plan.to, &text, &service.manifest);
         notification::raise(service, kind, alert);
     }
 

@@ -241,8 +241,7 @@ impl ClusterState {
     }
 
     /// Lets a person abandon a rollback that cannot succeed (for example, its resource is gone), so that it does not
-    /// block the service forever. The old region regained its authority with the abort, and the new one never had a
-    /// writer.
+    /// block the service forever. The old region regained its authority with the abort.
     pub(super) fn abandon_rollback(&mut self, id: &RunId, by: &str, reason: &str) -> ApplyResult {
         let run = self.live_run(id)?;
         if !matches!(run.state, RunState::Blocked { .. }) || run.open_intents().next().is_some() {

@@ -110,7 +110,7 @@ const fn latency_max(probe: &Probe) -> Option<Duration> {
 /// The gains and requirements of a failover that begins within seconds. Empty if the mesh waits out a restart, or does
 /// not fail over automatically.
 pub fn advice(manifest: &Manifest) -> Vec<Diagnostic> {
-    const SUBJECT: &str = "quick failover";
+    const SUBJECT: &str = "failover timing";
     let policy = &manifest.policy;
     let acts = match policy.automatic {
         AutomaticMode::Off | AutomaticMode::Notify => false,
@@ -151,7 +151,7 @@ pub fn advice(manifest: &Manifest) -> Vec<Diagnostic> {
 /// The delays that the writer still has, despite the short times.
 fn writer_delays(manifest: &Manifest) -> impl Iterator<Item = (String, &'static str)> {
     let fence = &manifest.fence;
-    let unfenced = (!fence.is_self_fencing() && !fence.accepts_unfenced()).then(|| {
+    let unfenced = (!fence.is_self_fencing() && !fence.accepts_unfenced() && !manifest.is_synchronous()).then(|| {
         let text =
             "a lost region is not fenced automatically: its failover waits for `fence-timeout`, then for two people";
         (

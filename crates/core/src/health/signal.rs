@@ -13,6 +13,8 @@ pub const RECORDS_PREFIX: &str = "records/";
 
 /// Prefix of the subject of a fence's state; the id of the step that applies the fence follows.
 pub const FENCE_PREFIX: &str = "fence/";
+/// Subjects that name a fault of synchronous replication. They are read like fences: "fenced" means that it is absent.
+pub const COMMIT_FAULT_PREFIX: &str = "fence/commit";
 
 /// One agent's present view of one subject.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -228,8 +228,8 @@ fn has_source_in_service(former: &FormerInstance, observed: &Instance) -> bool {
 fn name_conflict(former: &FormerInstance) -> ResourceObservation {
     let FormerInstance { instance, retained_name, source_instance, .. } = former;
     ResourceObservation::blocked(format!(
-        "{instance} is not a replica of {source_instance}, and the old instance is kept as {retained_name}: \
-         rename or delete {instance}, then reprotect again"
+        "{instance} is not a replica of {source_instance}, and an older instance is kept as {retained_name}: \
+         rename {instance}, then reprotect again. Do not delete it: it may have writes that no other instance has"
     ))
 }
 

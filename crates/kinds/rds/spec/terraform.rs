@@ -29,7 +29,19 @@ const FENCE_GROUP: TerraformType = TerraformType {
 };
 const FENCE_RULE: TerraformType =
     TerraformType { on_create: Some(ADMITS_CLIENTS), ..TerraformType::new("aws_security_group_rule") };
-const FENCE_INGRESS_RULE: TerraformType = TerraformType { name: "aws_vpc_security_group_ingress_rule", ..FENCE_RULE };
+const FENCE_INGRESS_RULE: TerraformType = TerraformType {
+    name: "aws_vpc_security_group_ingress_rule",
+    protected: &[
+        ("cidr_ipv4", ADMITS_CLIENTS),
+        ("cidr_ipv6", ADMITS_CLIENTS),
+        ("from_port", ADMITS_CLIENTS),
+        ("ip_protocol", ADMITS_CLIENTS),
+        ("prefix_list_id", ADMITS_CLIENTS),
+        ("referenced_security_group_id", ADMITS_CLIENTS),
+        ("to_port", ADMITS_CLIENTS),
+    ],
+    ..FENCE_RULE
+};
 
 pub(super) fn resources(region: &RegionId, instance: &RdsInstance) -> [TerraformResource; 4] {
     let region = Some(region);

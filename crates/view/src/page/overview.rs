@@ -220,7 +220,7 @@ fn failing_signals(signals: &[&Signal], now: Timestamp) -> Markup {
                 @for signal in failures.iter().take(OBSERVERS_MAX) {
                     li {
                         b { (signal.observer) } " sees " (signal.subject) " of " (signal.region) " "
-                        (line(&status::reading(&signal.reading, now, REASON_MAX), now))
+                        (line(&status::reading(signal, now, REASON_MAX), now))
                     }
                 }
                 @if failures.len() > OBSERVERS_MAX { li { "and " (failures.len() - OBSERVERS_MAX) " more" } }

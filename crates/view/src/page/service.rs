@@ -106,7 +106,7 @@ fn signals_table(id: &ServiceId, signals: &[&Signal], now: Timestamp) -> Markup 
                             th scope="row" { (signal.region) }
                             td { (signal.subject) }
                             td { (signal.observer) small { " in " (signal.observer_region) } }
-                            td { (line(&status::reading(&signal.reading, now, REASON_MAX), now)) }
+                            td { (line(&status::reading(signal, now, REASON_MAX), now)) }
                         }
                     }
                 }

@@ -2,7 +2,7 @@
 
 use mesh_core::alerts::AlertCondition;
 use mesh_core::controller::evaluation::Conclusion;
-use mesh_core::health::signal::Reading;
+use mesh_core::health::signal::{COMMIT_FAULT_PREFIX, FenceState, Reading, Signal};
 use mesh_core::health::{HealthStatus, Quorum, RegionHealth};
 use mesh_core::model::time::Timestamp;
 use mesh_core::state::Freeze;
@@ -60,10 +60,10 @@ pub fn conclusion(conclusion: &Conclusion) -> Option<Line> {
     }
 }
 
-pub fn reading(reading: &Reading, now: Timestamp, reason_len_max: usize) -> Line {
+pub fn reading(signal: &Signal, now: Timestamp, reason_len_max: usize) -> Line {
     let state = |indicator, name: &str| State(indicator, name.into());
     let with_reason = |reason: &str| spans![": ", Quote(text::truncate(reason, reason_len_max))];
-    match reading {
+    match &signal.reading {
         Reading::Passing { latency } => {
             spans![state(Indicator::Ok, "passing"), Volatile(format!(", {}", text::duration(*latency)))]
         }
@@ -74,6 +74,11 @@ pub fn reading(reading: &Reading, now: Timestamp, reason_len_max: usize) -> Line
         Reading::Items { from, source_count, target_count } => {
             format!("{target_count} items, {source_count} in {from}").into()
         }
+        Reading::Fence { state: fault, .. } if signal.subject.starts_with(COMMIT_FAULT_PREFIX) => match fault {
+            FenceState::Fenced => "no".into(),
+            FenceState::Partial | FenceState::Unfenced => "yes".into(),
+            FenceState::Unknown => fault.name().into(),
+        },
         Reading::Fence { state, .. } => state.name().into(),
         Reading::Drift { reason, .. } => spans![state(Indicator::Critical, "DRIFT"), with_reason(reason)],
         Reading::Unknown { reason } => spans![state(Indicator::Unknown, "unknown"), with_reason(reason)],

@@ -73,6 +73,8 @@ async fn fail_over(orders: &OrdersHarness) -> Duration {
 }
 
 async fn reprotect(orders: &OrdersHarness) {
+    let listed = orders.ctl(&["run", "resolve"]).await.expect("it lists lost writes");
+    assert!(listed.contains("is not checked for unconfirmed commits"), "{listed}");
     orders.ctl(&["service", "reprotect", SERVICE, "--yes"]).await.expect("it rejoins");
     let state = until_protected(orders, PRIMARY).await;
     let copies = state.unresolved_lost_writes().last().map(|lost| lost.data_directories.clone()).unwrap_or_default();

@@ -273,6 +273,13 @@ impl FenceMonitor<'_> {
             true => {
                 "This is expected once after a failover by lease. Only clients that bypass the lease fence could write."
             }
+            false
+                if self.service.manifest.is_synchronous()
+                    && !self.service.rejoined.contains(region)
+                    && self.service.authority.contains_key(region) =>
+            {
+                "This is expected once when a former primary returns after a failover. Otherwise, find out what opened it."
+            }
             false => "Find out what opened it, or it may open again.",
         };
         let text = format!("{summary} {region} is fenced now. {advice}");

@@ -283,3 +283,16 @@ fn a_repeated_fence_that_was_stopped_before_its_reboot_is_completed_later() {
     mesh.run_leader();
     assert_eq!(mesh.execute(), ["rds-fence us-east-1", "rds-reboot us-east-1"]);
 }
+
+#[test]
+fn a_failover_to_a_second_writer_warns_of_the_writes_that_it_lacks() {
+    let mut mesh = DriftHarness::new(|_| {});
+    let warns = |mesh: &DriftHarness| {
+        let plan = crate::planner::plan_failover(mesh.shop(), &region(WEST), &Default::default()).expect("a plan");
+        plan.warnings.iter().any(|warning| warning.contains("may lack all later writes"))
+    };
+    assert!(!warns(&mesh));
+    mesh.both_unfenced("fence/rds-fence-database");
+    mesh.run_leader();
+    assert!(warns(&mesh));
+}
