@@ -135,6 +135,14 @@ async fn a_blocked_step_is_fixed_and_retried_and_a_promotion_is_not_aborted() {
     assert!(refused.stderr.contains("cannot be undone"), "{}", refused.stderr);
 
     // The new application cannot reach its database, until somebody repairs it.
+    // RDS refuses changes during the first backup.
+    harness
+        .until(&run, "the backup has ended", |run| {
+            run.steps
+                .iter()
+                .any(|(id, work)| id.as_str().starts_with("rds-backup-retention") && work.forward.state.is_settled())
+        })
+        .await;
     let external = ExternalClient::new(&harness).await;
     external.security_groups("us-west-2", "shop-prod-postgres-replica", "sg-closed-us-west-2").await;
     external.reboot("us-west-2", "shop-prod-postgres-replica").await;

@@ -88,7 +88,8 @@ pub(super) fn is_incomplete(cluster: &ClusterState, service: &Service, fence: &S
     attempts.max_by_key(|(seq, _)| *seq).is_some_and(|(_, run)| is_interrupted(run))
 }
 
-/// When the fence's resource was last changed by a step, or named by a manifest.
+/// When the fence's resource was last changed by a step, or named by a manifest. A skipped fence counts too: the last
+/// reading of a lost region must not page people about a second writer.
 pub(super) fn changed_at(cluster: &ClusterState, service: &Service, fence: &Step) -> Timestamp {
     let resource = &fence.action.resource(&fence.region);
     let end_times = runs(cluster, service).flat_map(|run| {
@@ -97,7 +98,7 @@ pub(super) fn changed_at(cluster: &ClusterState, service: &Service, fence: &Step
         let changes = move |step: &&Step| step.action.mutates() && step.action.resource(&step.region) == *resource;
         let steps = run.plan.steps.iter().filter(changes).filter_map(|step| run.steps.get(&step.id));
         let executions = steps.flat_map(|step| std::iter::once(&step.forward).chain(&step.undo));
-        executions.filter(|work| !work.intents.is_empty()).filter_map(move |work| Some(work.ended_at?.plus(margin)))
+        executions.filter_map(move |work| Some(work.ended_at?.plus(margin)))
     });
     end_times.fold(service.applied_at, Timestamp::max)
 }

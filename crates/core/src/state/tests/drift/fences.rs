@@ -292,7 +292,8 @@ fn a_failover_to_a_second_writer_warns_of_the_writes_that_it_lacks() {
         plan.warnings.iter().any(|warning| warning.contains("may lack all later writes"))
     };
     assert!(!warns(&mesh));
-    mesh.both_unfenced("fence/rds-fence-database");
+    mesh.read(WEST, DATABASE, FenceState::Unfenced);
+    mesh.read(EAST, DATABASE, FenceState::Unfenced);
     mesh.run_leader();
     assert!(warns(&mesh));
 }
