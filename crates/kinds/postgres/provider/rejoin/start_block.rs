@@ -1,7 +1,7 @@
 //! Keeps a server from starting while its data directory is rewound. All functions block.
 //!
 //! pg_rewind removes `standby.signal` and replaces the configuration, so a reboot would start a second primary. It never
-//! overwrites `PG_VERSION`, and PostgreSQL refuses to start if that file names another version, whoever starts it.
+//! overwrites `PG_VERSION`, and PostgreSQL refuses to start if that file names another version.
 
 use std::path::Path;
 use std::{fs, io};
